@@ -52,6 +52,8 @@ enum Command {
     Reference,
     /// Run seeds of the simulation.
     Sim(sim::Arguments),
+    /// Generate plans from fresh seeds, and run them on whole simulated brokers.
+    Plans(sim::Arguments),
     /// Build the manual's site in target/site, and check its links.
     Site(site::Arguments),
     /// Run the core tests, or a higher tier with --all or --long.
@@ -72,7 +74,8 @@ fn main() -> ExitCode {
         Command::Publish(arguments) => publish::run(&arguments).map_err(Into::into),
         Command::Quickstart(arguments) => quickstart::run(&arguments).map_err(Into::into),
         Command::Reference => reference::run().map_err(Into::into),
-        Command::Sim(arguments) => sim::run(&arguments).map_err(Into::into),
+        Command::Sim(arguments) => sim::run(sim::SCENARIOS, &arguments).map_err(Into::into),
+        Command::Plans(arguments) => sim::run(sim::GENERATOR, &arguments).map_err(Into::into),
         Command::Site(arguments) => site::run(&arguments).map_err(Into::into),
         Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
         Command::Tidy => tidy::run().map_err(Into::into),

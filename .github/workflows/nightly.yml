@@ -59,6 +59,14 @@ jobs:
           git config --global --add safe.directory "$PWD"
           cargo xtask test --long --report
 
+  plans:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container: rust:1.100-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: cargo xtask plans --minutes 120
+
   # A new advisory can fail a commit that has not changed, so this check is not part of CI.
   advisories:
     runs-on: ubuntu-24.04

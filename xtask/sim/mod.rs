@@ -1,5 +1,5 @@
-//! `cargo xtask sim`: builds the simulation in its own profile, optimised and with all assertions enabled,
-//! and runs it.
+//! `cargo xtask sim` and `cargo xtask plans`: build a simulation in its own profile, optimised and with all assertions
+//! enabled, and run it.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +10,11 @@ use crate::machine;
 
 /// The Cargo profile of the simulation.
 pub const PROFILE: &str = "sim";
+
+/// The package and the binary of the handwritten scenarios.
+pub const SCENARIOS: &str = "fairlead-sim";
+/// The package and the binary of the generator of plans.
+pub const GENERATOR: &str = "fairlead-generator";
 
 /// What can go wrong.
 #[derive(Debug, thiserror::Error)]
@@ -22,11 +27,10 @@ pub enum SimError {
     Failed,
 }
 
-/// Run seeds of the simulation.
+/// The arguments of a simulation.
 #[derive(Args)]
 pub struct Arguments {
-    /// What `fairlead-sim` takes: `--cluster`, `--devices`, `--damage`, `--streams`, `--seeds N`, `--from S`,
-    /// `--seed X --trace`, `--twice`.
+    /// Passed to the simulation, such as `--seeds N`, `--from S`, `--twice` or `--seed X --trace`. `-- --help` lists all.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -35,15 +39,17 @@ pub struct Arguments {
 ///
 /// # Errors
 /// See [`SimError`].
-pub fn run(arguments: &Arguments) -> Result<(), SimError> {
-    let status =
-        cargo(&machine::root(), "run").args(["--quiet", "--"]).args(&arguments.arguments).status()?;
+pub fn run(package: &str, arguments: &Arguments) -> Result<(), SimError> {
+    let status = cargo(&machine::root(), "run", package)
+        .args(["--quiet", "--"])
+        .args(&arguments.arguments)
+        .status()?;
     if status.success() { Ok(()) } else { Err(SimError::Failed) }
 }
 
 /// The Cargo command that builds or runs the simulation in [`PROFILE`].
-pub fn cargo(root: &Path, action: &str) -> Command {
+pub fn cargo(root: &Path, action: &str, package: &str) -> Command {
     let mut cargo = machine::cargo(root);
-    cargo.args([action, "--locked", "--profile", PROFILE, "--package", "fairlead-sim"]);
+    cargo.args([action, "--locked", "--profile", PROFILE, "--package", package]);
     cargo
 }

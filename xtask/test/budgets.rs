@@ -37,6 +37,7 @@ const JOBS: &[(&str, u64)] = &[
     ("shop", 220),
     ("qpid_tools", 150),
     ("kubernetes_smoke", 130),
+    ("generator", 120),
     // These two get only idle CPU time, so they finish last.
     ("cluster_simulation", 1900),
     ("simulation", 200),

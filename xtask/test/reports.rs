@@ -178,7 +178,7 @@ pub fn go(text: &str) -> Outcome {
 
 /// `N seeds, 0 failed: ...`, or `seed N fails: why`. All seeds together count as one test.
 pub fn simulation(text: &str) -> Outcome {
-    let passed = text.lines().filter(|line| line.contains(", 0 failed: ")).count();
+    let passed = text.lines().filter(|line| line.contains(", 0 failed")).count();
     let failed = text.lines().filter_map(|line| Some(line.split_once(" fails: ")?.0.to_owned())).collect();
     Outcome { passed, failed, ..Outcome::default() }
 }

@@ -48,6 +48,8 @@ pub enum Runner {
     Qpid,
     /// Seeds of the simulation.
     Simulation(Scenario),
+    /// The kept plans of the generator, and a few fixed seeds.
+    Generator,
     /// Timed fuzzing.
     Fuzz,
 }
@@ -165,6 +167,10 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         }
         Runner::Qpid => qpid_python(job),
         Runner::Simulation(scenario) => (simulation(job, root, scenario), reports::simulation),
+        Runner::Generator => {
+            let binary = BROKER.path(root, "dev").with_file_name(sim::GENERATOR);
+            (program(&binary, &["--from=0", "--seeds=24", "--twice"], root), reports::simulation)
+        }
         Runner::Fuzz => {
             let xtask = std::env::current_exe().map_err(|source| io(root, source))?;
             (program(&xtask, &["fuzz", "--seconds", "30"], root), reports::fuzz)
@@ -224,7 +230,7 @@ fn qpid_python(job: &Job) -> (Command, Report) {
 fn simulation(job: &Job, root: &Path, scenario: Scenario) -> Command {
     let seeds = scenario.seeds(job.tier, job.part);
     let profile = if job.tier == Tier::Long { sim::PROFILE } else { "dev" };
-    let binary = BROKER.path(root, profile).with_file_name("fairlead-sim");
+    let binary = BROKER.path(root, profile).with_file_name(sim::SCENARIOS);
     let mut command = Command::new(if job.uses_idle_time() { Path::new("chrt") } else { &binary });
     if job.uses_idle_time() {
         command.args(["--idle", "0"]).arg(binary);

@@ -76,7 +76,9 @@ impl Sources {
         match job.suite.runner {
             Runner::Cargo => true,
             _ if UNREAD.iter().any(|prefix| path.starts_with(prefix)) => false,
-            Runner::Simulation(_) | Runner::Fuzz => !path.starts_with("tests/") && !path.ends_with(".md"),
+            Runner::Simulation(_) | Runner::Generator | Runner::Fuzz => {
+                !path.starts_with("tests/") && !path.ends_with(".md")
+            }
             // The manual counts, because tests run its examples.
             _ if !self.is_private_test(path) => true,
             Runner::Pytest(own) | Runner::Kubernetes(own) => {

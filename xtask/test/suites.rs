@@ -289,6 +289,7 @@ pub static ALL: &[Suite] = &[
         .load(Load::Compute),
     Suite::new("stream_simulation", Runner::Simulation(Scenario::Streams), LONG_SIMULATION)
         .load(Load::Compute),
+    Suite::new("generator", Runner::Generator, &[(Extended, &[TestBuild])]).load(Load::Compute),
     Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).load(Load::Compute),
     Suite::new("simulation", Runner::Simulation(Scenario::Broker), SIMULATION).load(Load::Compute),
 ];

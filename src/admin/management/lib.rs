@@ -73,6 +73,7 @@ pub use events::{record_audit_event, record_connection_event};
 pub use health::checks::Listeners;
 pub use life::Life;
 pub use metrics::MetricsError;
+pub use openapi::document as openapi_document;
 pub use port::socket::ControlSocket;
 pub use port::startup::{Recovery, StartupServer};
 pub use port::websocket::{Protocol, WebSocketClients, WebSocketServer, WebSockets};
@@ -89,6 +90,8 @@ use port::unread::UnreadBytes;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -107,6 +110,8 @@ pub struct Options {
     pub request_memory: u64,
     /// Returns the number of spans that could not be exported.
     pub lost_spans: fn() -> u64,
+    /// Returns the CPU time that the calling thread has used.
+    pub thread_cpu_time: fn() -> Duration,
     /// The configuration in force.
     pub configuration: Arc<configuration::Configuration>,
     /// The cluster, if the broker is a node of one.
@@ -167,6 +172,16 @@ pub async fn serve(listener: TcpListener, startup: Arc<StartupServer>) {
 pub async fn serve_tls(listener: TcpListener, startup: Arc<StartupServer>, tls: Arc<fairlead_tls::Acceptor>) {
     startup.listeners.add("https", &listener, Some(&tls));
     port::serve(listener, startup.all_slots.clone(), startup.router(), Some(tls)).await;
+}
+
+/// Answers the requests of one connection that has no listener, such as a connection of the simulation.
+pub async fn serve_stream(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    startup: Arc<StartupServer>,
+    peer: SocketAddr,
+    local: SocketAddr,
+) {
+    port::serve_stream(stream, startup.router(), peer, local).await;
 }
 
 /// Answers the requests of the broker's own user, as [`serve`] does those of the network.

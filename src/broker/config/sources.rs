@@ -50,6 +50,12 @@ impl Sources {
         sources
     }
 
+    /// A configuration that is in no file.
+    #[must_use]
+    pub fn of_text(name: &str, text: &str) -> Sources {
+        Sources { files: Vec::new(), trees: vec![parse_text(&name.into(), text)] }
+    }
+
     fn add(&mut self, path: &Path) {
         let name: Arc<str> = path.to_string_lossy().into();
         let tree = match fs::read(path) {

@@ -6,6 +6,7 @@
 //!
 //! - `definitions`: imports a file of definitions, and updates the stored users.
 //! - `drop_in`: the additions for `rabbitmq-server`.
+//! - `embedded`: a broker without ports, files, threads and signals, for the simulation.
 //! - `file_limit`: raises the limit of open files.
 //! - `keys`: keeps certificates and the keys of token issuers current.
 //! - `management`: starts the QMF agent and the optional listeners.
@@ -21,6 +22,7 @@
 
 mod definitions;
 mod drop_in;
+pub mod embedded;
 mod file_limit;
 mod keys;
 mod management;
@@ -52,6 +54,7 @@ use fairlead_management::{DefinitionsError, Life, Protocol, Recovery, StartupSer
 use fairlead_resumption::SessionRegistry;
 use keys::Keys;
 use reload::CurrentConfig;
+use rustix::time::{ClockId, clock_gettime};
 use service_manager::Stage;
 use signals::{SignalAction, Signals};
 use std::fs;
@@ -294,9 +297,11 @@ async fn serve(
     current.keys.refresh_issuers().await;
     tokio::spawn(Arc::clone(&current.keys).keep_current());
     let failover = FailoverExchange::new(broker);
-    let (service, amqp) = listen(config, (broker, bridges), failover.clone())?;
-    // The agent starts before any client can connect and ask it.
+    let amqp = open_port("listeners.amqp", config.listeners.amqp)?;
+    let service = new_service(config, (broker, bridges), failover.clone())?;
     let address = amqp.local_addr()?;
+    tracing::info!("Listening on TCP/TCP6 port {}", address.port());
+    // The agent starts before any client can connect and ask it.
     let agent = management::start(config, (broker, bridges), address.port(), levels)?;
     let (accepting, listeners) = accept(&current, &service, amqp, startup)?;
     let node_name = config.cluster.as_ref().map_or("", |cluster| &cluster.name);
@@ -305,11 +310,7 @@ async fn serve(
     let life = Arc::new(Life::default());
     startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, &service), cluster, address));
     let _more_listeners = management::listen(config, startup)?;
-    let janitor = tokio::spawn(Arc::clone(broker).run_janitor());
-    let mqtt_owner =
-        tokio::spawn(fairlead_mqtt_owner::Service::new(Arc::clone(&service.mqtt_commands)).run());
-    // This task ends with the runtime, because closing connections still wait for syncs.
-    tokio::spawn(Arc::clone(broker).run_group_commit());
+    let Tasks { janitor, mqtt_owner } = Tasks::start(&service);
     service_manager::notify(Stage::Ready);
     tracing::info!("Broker running");
     if let Some(translation) = &current.overrides.rabbitmq {
@@ -339,6 +340,23 @@ async fn serve(
     // The task may still be running. It has to finish its current work before the journal is closed.
     let _ = janitor.await;
     Ok(())
+}
+
+/// The engine's background tasks, as far as a stopping broker has to end them.
+struct Tasks {
+    janitor: JoinHandle<()>,
+    mqtt_owner: JoinHandle<()>,
+}
+
+impl Tasks {
+    fn start(service: &Service) -> Tasks {
+        let janitor = tokio::spawn(Arc::clone(&service.broker).run_janitor());
+        let mqtt_owner =
+            tokio::spawn(fairlead_mqtt_owner::Service::new(Arc::clone(&service.mqtt_commands)).run());
+        // This task ends with the runtime, because closing connections still wait for syncs.
+        tokio::spawn(Arc::clone(&service.broker).run_group_commit());
+        Tasks { janitor, mqtt_owner }
+    }
 }
 
 fn make_data_folder(folder: &Path) -> Result<(), StartError> {
@@ -371,14 +389,13 @@ fn node_name(config: &Config) -> String {
     format!("fairlead@{}", name.unwrap_or(host.nodename().to_string_lossy()))
 }
 
-/// Opens the AMQP port, and prepares everything that its connections need.
-fn listen(
+/// Prepares everything that the connections of clients need.
+fn new_service(
     config: &Config,
     (broker, bridges): (&Arc<Broker>, &Arc<Bridges>),
     failover: Option<Arc<FailoverExchange>>,
-) -> Result<(Arc<Service>, TcpListener), StartError> {
-    let amqp = open_port("listeners.amqp", config.listeners.amqp)?;
-    let service = Arc::new(Service {
+) -> Result<Arc<Service>, StartError> {
+    Ok(Arc::new(Service {
         broker: Arc::clone(broker),
         amqp_0_9_1: ArcSwap::from_pointee(translate::amqp_0_9_1(config, bridges)),
         amqp_0_10: ArcSwap::from_pointee(translate::amqp_0_10(config, bridges, failover.map(|it| it as _))),
@@ -395,9 +412,7 @@ fn listen(
         busy_poll: config.listeners.busy_poll,
         proxy_protocol: config.listeners.proxy_protocol,
         turned_away: Arc::default(),
-    });
-    tracing::info!("Listening on TCP/TCP6 port {}", amqp.local_addr()?.port());
-    Ok((service, amqp))
+    }))
 }
 
 fn open_port(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
@@ -515,6 +530,7 @@ fn http_options(
         queue_metrics: current.config().metrics.queues_in_detail as usize,
         request_memory: translate::request_memory(current.config()),
         lost_spans: fairlead_traces::lost_spans,
+        thread_cpu_time: || clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default(),
         configuration: current.status(),
         life: Arc::clone(life),
         sign_on: Some(Arc::<Keys>::clone(&current.keys)),

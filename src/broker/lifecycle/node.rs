@@ -5,7 +5,7 @@ use crate::cluster::{Credentials, Tcp, diverged, folder, read_secrets};
 use crate::config::{self, Config};
 use crate::logging;
 use fairlead_bridge::Bridges;
-use fairlead_cluster::{DIVERGED, Node, Options, Parts, Started, TokioRuntime};
+use fairlead_cluster::{DIVERGED, Node, Options, Parts, Secrets, Started, TokioRuntime};
 use fairlead_engine::Broker;
 use fairlead_engine::cluster::NodeHandle;
 use fairlead_journal::Folder;
@@ -87,13 +87,7 @@ pub fn start(
             std::process::exit(1);
         }),
     };
-    let options = Options {
-        secrets,
-        node_timeout: cluster.node_timeout,
-        bootstrap_delay: fairlead_cluster::BOOTSTRAP_DELAY,
-        ..Options::new(cluster.name.clone(), cluster.peers.clone())
-    };
-    let Started { node, writer, keeper } = fairlead_cluster::start(options, parts)?;
+    let Started { node, writer, keeper } = fairlead_cluster::start(options(cluster, secrets), parts)?;
     if cluster.secret_file.is_some() {
         tokio::spawn(follow_secrets(cluster.clone(), node.clone()));
     }
@@ -105,6 +99,16 @@ pub fn start(
         storage::spawn("cluster-keeper", move || keeper.run())?,
     ];
     Ok(Some(RunningNode { node, engine: engine.clone(), threads }))
+}
+
+/// The options of the cluster layer.
+pub(super) fn options(cluster: &config::Cluster, secrets: Secrets) -> Options {
+    Options {
+        secrets,
+        node_timeout: cluster.node_timeout,
+        bootstrap_delay: fairlead_cluster::BOOTSTRAP_DELAY,
+        ..Options::new(cluster.name.clone(), cluster.peers.clone())
+    }
 }
 
 /// The Raft log is small, so each pass reads all of it at once.

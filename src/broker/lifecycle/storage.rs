@@ -43,7 +43,6 @@ pub fn open(
         stop_publishers_below = options.low_below,
         "disk space available to the journal, in bytes"
     );
-    let settings = translate::settings(config);
     let fatal = Box::new(|error: &Error| {
         tracing::error!(
             %error,
@@ -52,29 +51,7 @@ pub fn open(
         logging::abort();
     });
     let storage = Storage { backend, options, clock: Clock::from_machine(), fatal };
-    let opened = match &config.cluster {
-        None => Broker::open(settings, readers, storage),
-        Some(cluster) => {
-            let node = NodeSettings {
-                place: cluster.place.clone(),
-                adopt: cluster.adopt,
-                replicate: cluster.replicate,
-                traits: Traits { zone: cluster.zone.clone(), avoids_leading: !cluster.leads },
-                node_timeout: Some(cluster.node_timeout),
-                peers: cluster.peers.len(),
-                retention: None,
-                overlaps_small_entries: false,
-                groups_per_node: None,
-            };
-            Broker::open_node(settings, readers, storage, node)
-        }
-    };
-    let opened = opened.map_err(|error| match error {
-        OpenError::Journal(error) => failed(error),
-        OpenError::Settings(error) => StartError::Settings(error),
-        OpenError::Replicas => StartError::Replicas,
-    })?;
-    let Opened { broker, writer, keeper, found } = opened;
+    let Opened { broker, writer, keeper, found } = open_engine(config, readers, storage)?;
     tracing::info!(
         records = found.records,
         bytes = found.bytes,
@@ -98,6 +75,37 @@ pub fn open(
         spawn("stream-reader", move || streams.serve_stream_reads())?,
     ];
     Ok((broker, JournalThreads { threads }))
+}
+
+/// Opens a single broker or a node, as the configuration says. The journal's threads do not run yet.
+pub(super) fn open_engine(
+    config: &Config,
+    readers: HeadReaders,
+    storage: Storage,
+) -> Result<Opened, StartError> {
+    let settings = translate::settings(config);
+    let opened = match &config.cluster {
+        None => Broker::open(settings, readers, storage),
+        Some(cluster) => {
+            let node = NodeSettings {
+                place: cluster.place.clone(),
+                adopt: cluster.adopt,
+                replicate: cluster.replicate,
+                traits: Traits { zone: cluster.zone.clone(), avoids_leading: !cluster.leads },
+                node_timeout: Some(cluster.node_timeout),
+                peers: cluster.peers.len(),
+                retention: None,
+                overlaps_small_entries: false,
+                groups_per_node: None,
+            };
+            Broker::open_node(settings, readers, storage, node)
+        }
+    };
+    opened.map_err(|error| match error {
+        OpenError::Journal(source) => StartError::Journal { folder: config.data_dir.clone(), source },
+        OpenError::Settings(error) => StartError::Settings(error),
+        OpenError::Replicas => StartError::Replicas,
+    })
 }
 
 pub(super) fn spawn(name: &'static str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {

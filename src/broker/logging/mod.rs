@@ -71,6 +71,11 @@ pub struct Levels {
 }
 
 impl Levels {
+    /// Levels without an effect, for a broker whose process does its own logging.
+    pub fn detached() -> Levels {
+        Levels { handle: reload::Layer::new(EnvFilter::default()).1, text: Arc::default() }
+    }
+
     /// Changes the level.
     ///
     /// # Errors

@@ -13,7 +13,7 @@ use fairlead_amqp_0_10::connection as of_0_10;
 use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::Bridges;
 use fairlead_driver::sessions::{Sessions, SharedSessions};
-use fairlead_driver::{Driver, End, Pump, PumpSettings, Socket};
+use fairlead_driver::{Driver, End, Pipe, Pump, PumpSettings, Socket};
 use fairlead_engine::auth::is_local_connection;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Endpoints, LogLimit, explain};
@@ -138,6 +138,13 @@ impl Service {
                 }
             }
         }
+    }
+
+    /// Serves a client of the AMQP port that has no OS socket.
+    pub async fn serve_pipe(self: Arc<Self>, pipe: Box<dyn Pipe>, peer: SocketAddr, local: SocketAddr) {
+        let loopback = is_local_connection(peer, local);
+        let (endpoints, transport) = (Endpoints { peer, local, loopback }, Transport::plain(loopback));
+        self.serve(peer, Box::pin(self.greet_socket(pipe.into(), None, endpoints, transport))).await;
     }
 
     /// Turns a client away because it would take a file that the journal needs.
@@ -278,20 +285,30 @@ impl Service {
             );
         }
         let endpoints = Endpoints { peer: client.map_or(peer, canonical), local, loopback };
-        if let Some(protocol) = port.only {
-            let mut socket = stream.into();
+        self.greet_socket(stream.into(), port.only, endpoints, transport).await
+    }
+
+    /// Reads the protocol header. `only` is as in [`Port`].
+    async fn greet_socket(
+        &self,
+        mut socket: Socket,
+        only: Option<Protocol>,
+        endpoints: Endpoints,
+        transport: Transport,
+    ) -> Greeted {
+        if let Some(protocol) = only {
             return self
                 .admit(&sniff::expect(&mut socket, protocol).await?, socket, endpoints, transport)
                 .await;
         }
-        let sniffed = sniff::sniff(&mut stream).await?;
+        let sniffed = sniff::sniff(&mut socket).await?;
         if sniffed.protocol().is_some_and(|protocol| !self.protocols.contains(&protocol)) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "its protocol is not in listeners.protocols",
             ));
         }
-        self.admit(&sniffed, stream.into(), endpoints, transport).await
+        self.admit(&sniffed, socket, endpoints, transport).await
     }
 
     /// Registers a client whose protocol header was read, unless the header or a limit forbids that.

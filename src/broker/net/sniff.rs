@@ -5,7 +5,6 @@
 
 use fairlead_driver::Socket;
 use fairlead_management::Protocol;
-use fairlead_tls::Stream;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -77,7 +76,7 @@ pub async fn expect(socket: &mut Socket, protocol: Protocol) -> io::Result<Sniff
 ///
 /// # Errors
 /// Reading or writing failed.
-pub async fn sniff(stream: &mut Stream) -> io::Result<Sniffed> {
+pub async fn sniff(stream: &mut Socket) -> io::Result<Sniffed> {
     let mut header = [0u8; LENGTH];
     let mut filled = 0;
     loop {

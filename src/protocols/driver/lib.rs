@@ -29,5 +29,5 @@ mod timer;
 pub use driver::{Driver, encode_deliveries};
 pub use publish_budget::PublishBudget;
 pub use pump::{End, Pump, PumpSettings};
-pub use socket::{Framing, Socket};
+pub use socket::{Framing, Pipe, Socket};
 pub use status::ConnectionStatus;

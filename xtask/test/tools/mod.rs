@@ -229,7 +229,7 @@ impl Tool {
                     .try_for_each(|it| installer.run(&mut it.cargo(root, "release")))?;
                 installer.images("release")
             }
-            Tool::OptimisedSimulation => installer.run(&mut sim::cargo(root, "build")),
+            Tool::OptimisedSimulation => installer.run(&mut sim::cargo(root, "build", sim::SCENARIOS)),
             Tool::Distribution => installer.distribution(),
             Tool::Kubernetes => installer.kubernetes(),
             Tool::GitOps => installer.conda("gitops", HELM_4),
@@ -288,7 +288,7 @@ fn test_build(root: &Path, with_operator: bool) -> Command {
     let mut cargo = machine::cargo(root);
     cargo.args(["build", "--workspace", "--locked", "--timings", "--lib", "--tests", "--examples"]);
     // `--bins` would replace the running xtask.
-    cargo.args(["--bin", BROKER.name, "--bin", "fairlead-sim"]);
+    cargo.args(["--bin", BROKER.name, "--bin", sim::SCENARIOS, "--bin", sim::GENERATOR]);
     if with_operator {
         cargo.args(["--bin", OPERATOR.name]);
     }

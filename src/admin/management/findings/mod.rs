@@ -48,7 +48,6 @@ use crate::{AppState, Listeners};
 use axum::extract::State;
 use fairlead_bridge::service::Observed;
 use fairlead_engine::report::ConsumerReport;
-use rustix::time::{ClockId, clock_gettime};
 use scan::Scan;
 use std::sync::Arc;
 use std::time::Duration;
@@ -161,11 +160,6 @@ fn now(state: &AppState) -> u64 {
     state.broker.clock().now().0 / 1_000_000
 }
 
-/// The CPU time of this thread. The elapsed time would delay the findings of an overloaded broker, which needs them most.
-fn cpu_time() -> Duration {
-    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
-}
-
 /// Runs rounds for as long as the current runtime exists.
 pub(crate) fn start(state: AppState, listeners: Listeners) {
     let Ok(runtime) = Handle::try_current() else { return };
@@ -196,6 +190,8 @@ pub(crate) fn start(state: AppState, listeners: Listeners) {
             let (state, listeners) = (state.clone(), listeners.clone());
             // A round over very many queues would hold up the connections of this thread.
             let round = spawn_blocking(move || {
+                // The elapsed time would delay the findings of an overloaded broker, which needs them most.
+                let cpu_time = state.options.thread_cpu_time;
                 let began = cpu_time();
                 rounds.run(&state, &listeners, &bridges, &full, of_streams);
                 (rounds, cpu_time().saturating_sub(began))

@@ -130,7 +130,9 @@ impl Route {
     }
 }
 
-fn document() -> Value {
+/// The OpenAPI document of all routes.
+#[must_use]
+pub fn document() -> Value {
     let (mut schemas, mut paths) = (Schemas::new(), json!({}));
     let groups = [crate::routes::probes(), crate::routes::metrics(), crate::routes::api()];
     for route in groups.iter().flat_map(|routes| &routes.described) {

@@ -80,13 +80,7 @@ pub(crate) async fn serve(
                 // A listener for IPv6 and IPv4 sees IPv4 clients as mapped IPv6 addresses.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 let Ok(local) = stream.local_addr() else { continue };
-                let router =
-                    router.clone().layer(Extension(ConnectInfo(peer))).layer(Extension(LocalAddress(local)));
-                let transport = Transport {
-                    encrypted: tls.is_some(),
-                    ..Transport::plain(is_local_connection(peer, local))
-                };
-                let (router, tls) = (router.layer(Extension(transport)), tls.clone());
+                let (router, tls) = (for_connection(router.clone(), peer, local, tls.is_some()), tls.clone());
                 let (slot, mut evicted) = slots.acquire().await;
                 let socket_closed = Arc::clone(&all_slots.socket_closed);
                 tokio::spawn(async move {
@@ -104,6 +98,27 @@ pub(crate) async fn serve(
             }
         }
     }
+}
+
+/// Answers the requests of one connection that has no listener.
+pub(crate) async fn serve_stream(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    router: Router,
+    peer: SocketAddr,
+    local: SocketAddr,
+) {
+    let slots = AllSlots::default().add_port(1);
+    let (slot, evicted) = slots.acquire().await;
+    answer(stream, for_connection(router, peer, local, false), slot, evicted).await;
+}
+
+/// Tells the handlers how their client is connected.
+fn for_connection(router: Router, peer: SocketAddr, local: SocketAddr, encrypted: bool) -> Router {
+    let transport = Transport { encrypted, ..Transport::plain(is_local_connection(peer, local)) };
+    router
+        .layer(Extension(ConnectInfo(peer)))
+        .layer(Extension(LocalAddress(local)))
+        .layer(Extension(transport))
 }
 
 /// Whether a new connection may keep its file descriptor. When these are short it takes the place of an idle connection, and

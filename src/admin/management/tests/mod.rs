@@ -76,6 +76,7 @@ impl Port {
             bridges: fairlead_bridge::Bridges::new(&broker, bridges),
             request_memory: 256 << 20,
             lost_spans: || 0,
+            thread_cpu_time: Default::default,
             node: "fairlead@mq1".into(),
             amqp: Some(HERE.parse().unwrap()),
             data_dir: None,

@@ -255,6 +255,14 @@ impl Broker {
         }
     }
 
+    /// Has `write` called where a thread would block until the journal's writer has caught up, for a simulation that has
+    /// only one thread.
+    pub fn write_instead_of_waiting(&self, write: Interrupt) {
+        if let Some(store) = self.services.store() {
+            store.set_write(write);
+        }
+    }
+
     /// Refuses new connections, and closes the open ones with a reason.
     pub fn drain(&self) {
         shutdown::drain(&self.services);

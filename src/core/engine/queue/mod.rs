@@ -269,7 +269,7 @@ impl Queues {
     pub(crate) fn keep_pace_with_disk(&self) {
         let (memory, pending) = (self.runtime.memory(), self.runtime.pressure().pending_most());
         let bound = pending.saturating_mul(if memory.used() > memory.evict_above() { 2 } else { 3 });
-        // A simulation, which has no process to measure, runs the journal's writer on this thread.
+        // Tests and simulations that measure no memory run the journal's writer on this thread.
         if let Some(store) = self.store.as_ref().filter(|store| store.is_behind(bound))
             && store.space() != Space::Full
             && memory.process().is_measured()

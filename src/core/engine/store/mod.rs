@@ -198,9 +198,11 @@ pub(crate) struct Store {
     repairs: Repairs,
     /// Set by simulations only; see [`Broker::interrupt_changes`](crate::Broker::interrupt_changes).
     interrupt: OnceLock<Interrupt>,
+    /// Set by simulations only; see [`Broker::write_instead_of_waiting`](crate::Broker::write_instead_of_waiting).
+    write: OnceLock<Interrupt>,
 }
 
-/// What a simulation does between the recording of a change and its coming into force.
+/// Work of another thread that a simulation does in the middle of an operation.
 pub type Interrupt = Box<dyn Fn() + Send + Sync>;
 
 impl std::fmt::Debug for Store {
@@ -241,12 +243,18 @@ impl Store {
             schedules: Mutex::default(),
             repairs: Repairs::default(),
             interrupt: OnceLock::new(),
+            write: OnceLock::new(),
         }
     }
 
     /// Sets the function that [`Store::interrupt`] calls. Only the first call has an effect.
     pub(crate) fn set_interrupt(&self, interrupt: Interrupt) {
         self.interrupt.get_or_init(|| interrupt);
+    }
+
+    /// Sets the function that [`Store::wait_until_within`] calls. Only the first call has an effect.
+    pub(crate) fn set_write(&self, write: Interrupt) {
+        self.write.get_or_init(|| write);
     }
 
     /// Let a simulation act now: a change is recorded, and not in force yet.
@@ -443,6 +451,9 @@ impl Store {
 
     /// Blocks until at most about this many bytes wait for the disk, or for a second.
     pub(crate) fn wait_until_within(&self, bytes: u64) {
+        if let Some(write) = self.write.get() {
+            return write();
+        }
         let (sender, on_disk) = std::sync::mpsc::channel();
         let position = Position(self.last_appended().0.saturating_sub(bytes));
         self.call_when_durable(position, Box::new(move || _ = sender.send(())));

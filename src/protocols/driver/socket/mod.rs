@@ -8,6 +8,7 @@ mod websocket;
 use fairlead_kernel::output::Output;
 use fairlead_tls::Stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -20,16 +21,36 @@ pub use websocket::Framing;
 /// The most slices in one vectored write.
 const SLICES: usize = 64;
 
-/// A TCP or TLS stream that carries a protocol, either directly or in a WebSocket.
+/// A byte stream without an OS socket, such as a connection of the simulation.
+pub trait Pipe: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
+    /// Ready when a read may have a result.
+    fn poll_read_ready(&mut self, context: &mut Context<'_>) -> Poll<()>;
+    /// Whether the peer has closed or reset the connection. The bytes that it has sent before can still be read.
+    fn is_closed_by_peer(&self) -> bool;
+    /// The bytes that have arrived and were not read.
+    fn unread_bytes(&self) -> u64;
+}
+
+/// A stream that carries a protocol: TCP or TLS, either directly or in a WebSocket, or a [`Pipe`].
 #[derive(Debug)]
-pub struct Socket {
-    stream: Stream,
-    websocket: Option<Box<WebSocket>>,
+pub struct Socket(Kind);
+
+#[derive(Debug)]
+enum Kind {
+    Direct(Stream),
+    WebSocket(Stream, Box<WebSocket>),
+    Pipe(Box<dyn Pipe>),
 }
 
 impl From<Stream> for Socket {
     fn from(stream: Stream) -> Socket {
-        Socket { stream, websocket: None }
+        Socket(Kind::Direct(stream))
+    }
+}
+
+impl From<Box<dyn Pipe>> for Socket {
+    fn from(pipe: Box<dyn Pipe>) -> Socket {
+        Socket(Kind::Pipe(pipe))
     }
 }
 
@@ -37,46 +58,65 @@ impl Socket {
     /// Whether the client uses a WebSocket, and may therefore be a web page.
     #[must_use]
     pub fn is_websocket(&self) -> bool {
-        self.websocket.is_some()
+        matches!(self.0, Kind::WebSocket(..))
     }
 
     /// Wraps a stream whose WebSocket handshake is complete.
     #[must_use]
     pub fn websocket(stream: Stream, framing: Framing) -> Socket {
-        Socket { stream, websocket: Some(Box::new(WebSocket::new(framing))) }
+        Socket(Kind::WebSocket(stream, Box::new(WebSocket::new(framing))))
     }
 
     /// The TCP socket, if it is used without TLS or WebSocket framing.
     #[inline]
     pub(crate) fn unframed(&self) -> Option<&TcpStream> {
-        (!self.stream.is_encrypted() && self.websocket.is_none()).then(|| self.stream.socket())
+        match &self.0 {
+            Kind::Direct(stream) if !stream.is_encrypted() => Some(stream.socket()),
+            Kind::Direct(_) | Kind::WebSocket(..) | Kind::Pipe(_) => None,
+        }
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
-        self.stream.is_encrypted()
+        matches!(&self.0, Kind::Direct(stream) | Kind::WebSocket(stream, _) if stream.is_encrypted())
     }
 
-    /// Whether the peer has closed or reset the connection. The bytes that it has sent before can still be read.
+    /// See [`Pipe::is_closed_by_peer`].
     pub(crate) fn is_closed_by_peer(&self) -> bool {
-        let mut sockets = [PollFd::new(self.stream.socket(), PollFlags::RDHUP)];
-        poll(&mut sockets, Some(&Timespec::default())) == Ok(1)
+        match &self.0 {
+            Kind::Direct(stream) | Kind::WebSocket(stream, _) => {
+                let mut sockets = [PollFd::new(stream.socket(), PollFlags::RDHUP)];
+                poll(&mut sockets, Some(&Timespec::default())) == Ok(1)
+            }
+            Kind::Pipe(pipe) => pipe.is_closed_by_peer(),
+        }
     }
 
     /// The bytes that the OS has received and that were not read.
     pub(crate) fn unread_bytes(&self) -> u64 {
-        rustix::io::ioctl_fionread(self.stream.socket()).unwrap_or(0)
+        match &self.0 {
+            Kind::Direct(stream) | Kind::WebSocket(stream, _) => {
+                rustix::io::ioctl_fionread(stream.socket()).unwrap_or(0)
+            }
+            Kind::Pipe(pipe) => pipe.unread_bytes(),
+        }
     }
 
     /// See [`Stream::logged_in`].
     #[inline]
     pub(crate) fn logged_in(&mut self) {
-        self.stream.logged_in();
+        if let Kind::Direct(stream) | Kind::WebSocket(stream, _) = &mut self.0 {
+            stream.logged_in();
+        }
     }
 
     /// See [`Stream::unsent`].
     #[inline]
     pub(crate) fn unsent(&mut self) -> usize {
-        self.stream.unsent() + self.websocket.as_deref().map_or(0, WebSocket::unsent)
+        match &mut self.0 {
+            Kind::Direct(stream) => stream.unsent(),
+            Kind::WebSocket(stream, websocket) => stream.unsent() + websocket.unsent(),
+            Kind::Pipe(_) => 0,
+        }
     }
 
     /// Writes the beginning of `output`, and returns the number of bytes. With [`Framing::Frames`], only this method finds
@@ -87,10 +127,10 @@ impl Socket {
         context: &mut Context<'_>,
         output: &Output,
     ) -> Poll<io::Result<usize>> {
-        if let Some(websocket) = &mut self.websocket
+        if let Kind::WebSocket(stream, websocket) = &mut self.0
             && let Framing::Frames(frame_length) = websocket.framing()
         {
-            return websocket.poll_write_frames(&mut self.stream, context, output, frame_length);
+            return websocket.poll_write_frames(stream, context, output, frame_length);
         }
         let mut slices = [IoSlice::new(&[]); SLICES];
         let filled = output.slices(&mut slices);
@@ -100,10 +140,11 @@ impl Socket {
     /// Ready when a read may have a result.
     #[inline]
     pub(crate) fn poll_read_ready(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.websocket.as_deref().is_some_and(WebSocket::has_input_ended) {
-            return Poll::Ready(Ok(()));
+        match &mut self.0 {
+            Kind::WebSocket(_, websocket) if websocket.has_input_ended() => Poll::Ready(Ok(())),
+            Kind::Direct(stream) | Kind::WebSocket(stream, _) => stream.poll_read_ready(context),
+            Kind::Pipe(pipe) => pipe.poll_read_ready(context).map(Ok),
         }
-        self.stream.poll_read_ready(context)
     }
 }
 
@@ -114,10 +155,10 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Socket { stream, websocket } = self.get_mut();
-        match websocket {
-            None => Pin::new(stream).poll_read(context, buffer),
-            Some(websocket) => websocket.poll_read(stream, context, buffer),
+        match &mut self.get_mut().0 {
+            Kind::Direct(stream) => Pin::new(stream).poll_read(context, buffer),
+            Kind::WebSocket(stream, websocket) => websocket.poll_read(stream, context, buffer),
+            Kind::Pipe(pipe) => Pin::new(pipe).poll_read(context, buffer),
         }
     }
 }
@@ -133,10 +174,10 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let Socket { stream, websocket } = self.get_mut();
-        match websocket {
-            None => Pin::new(stream).poll_write_vectored(context, slices),
-            Some(websocket) => websocket.poll_write(stream, context, slices),
+        match &mut self.get_mut().0 {
+            Kind::Direct(stream) => Pin::new(stream).poll_write_vectored(context, slices),
+            Kind::WebSocket(stream, websocket) => websocket.poll_write(stream, context, slices),
+            Kind::Pipe(pipe) => Pin::new(pipe).poll_write_vectored(context, slices),
         }
     }
 
@@ -146,18 +187,21 @@ impl AsyncWrite for Socket {
 
     #[inline]
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, websocket } = self.get_mut();
-        match websocket {
-            None => Pin::new(stream).poll_flush(context),
-            Some(websocket) => websocket.poll_flush(stream, context),
+        match &mut self.get_mut().0 {
+            Kind::Direct(stream) => Pin::new(stream).poll_flush(context),
+            Kind::WebSocket(stream, websocket) => websocket.poll_flush(stream, context),
+            Kind::Pipe(pipe) => Pin::new(pipe).poll_flush(context),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Socket { stream, websocket } = self.get_mut();
-        if let Some(websocket) = websocket {
-            ready!(websocket.poll_close(stream, context))?;
+        match &mut self.get_mut().0 {
+            Kind::Direct(stream) => Pin::new(stream).poll_shutdown(context),
+            Kind::WebSocket(stream, websocket) => {
+                ready!(websocket.poll_close(stream, context))?;
+                Pin::new(stream).poll_shutdown(context)
+            }
+            Kind::Pipe(pipe) => Pin::new(pipe).poll_shutdown(context),
         }
-        Pin::new(stream).poll_shutdown(context)
     }
 }

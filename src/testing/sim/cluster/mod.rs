@@ -9,7 +9,7 @@ mod drills;
 mod faults;
 mod machine;
 pub(crate) mod model;
-mod network;
+pub mod network;
 mod peace;
 mod plan;
 mod replacement;
@@ -20,6 +20,7 @@ mod watch;
 mod world;
 
 pub use bug::Bug;
+pub use runtime::TrueTime;
 
 use crate::Ran;
 use crate::oracle::Checked;

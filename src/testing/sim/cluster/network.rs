@@ -17,10 +17,10 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The way from one node to another.
-pub(crate) type Route = (usize, usize);
+pub type Route = (usize, usize);
 
-/// Bytes that may be written to a connection and not read.
-const WINDOW: usize = 16 << 10;
+/// The most bytes of a packet that passes a route in [`Network::narrow`].
+const SMALL_PACKET: usize = 1400;
 
 enum Packet {
     Open,
@@ -51,6 +51,10 @@ struct Socket {
 }
 
 impl Socket {
+    fn is_closed(&self) -> bool {
+        matches!(self.state, State::Ended | State::Reset)
+    }
+
     fn set_state(&mut self, state: State) {
         self.state = state;
         self.reader.take().into_iter().chain(self.writer.take()).for_each(Waker::wake);
@@ -63,7 +67,12 @@ struct Listener {
     waker: Option<Waker>,
 }
 
-pub(crate) struct Network {
+/// All connections, and the packets that are under way.
+pub struct Network {
+    /// Bytes that may be written to a connection and not read.
+    pub window: usize,
+    /// Routes that lose large packets, as with a wrong MTU. A connection stops at the first one.
+    pub narrow: BTreeSet<Route>,
     /// Routes on which nothing arrives.
     pub cuts: BTreeSet<Route>,
     /// The longest delay of slow routes, in milliseconds.
@@ -80,8 +89,11 @@ pub(crate) struct Network {
 }
 
 impl Network {
+    /// A network without faults.
     pub fn new(time: TrueTime, random: Random, trace: Trace) -> Network {
         Network {
+            window: 16 << 10,
+            narrow: BTreeSet::new(),
             cuts: BTreeSet::new(),
             delays: BTreeMap::new(),
             without_power: BTreeSet::new(),
@@ -132,7 +144,12 @@ impl Network {
     fn next_packet(&self) -> Option<(u64, (u64, Route))> {
         let passes = |route: &Route| !self.cuts.contains(route) && !self.without_power.contains(&route.1);
         let moving = self.under_way.iter().filter(|((_, route), _)| passes(route));
-        moving.filter_map(|(key, packets)| Some((packets.front()?.0, *key))).min()
+        let is_stuck = |route: &Route, packet: &Packet| matches!(packet, Packet::Data(bytes) if bytes.len() > SMALL_PACKET && self.narrow.contains(route));
+        let first = moving.filter_map(|(key, packets)| Some((key, packets.front()?)));
+        first
+            .filter(|(key, (_, packet))| !is_stuck(&key.1, packet))
+            .map(|(key, (time, _))| (*time, *key))
+            .min()
     }
 
     /// When the next packet arrives.
@@ -182,35 +199,47 @@ impl Network {
 }
 
 /// The network as one process has it.
-pub(crate) struct Interface {
+#[derive(Clone)]
+pub struct Interface {
     network: Arc<Mutex<Network>>,
     node: usize,
 }
 
 impl Interface {
+    /// Begins to accept connections for a node.
     pub fn listen(network: &Arc<Mutex<Network>>, node: usize) -> Interface {
         let mut locked = network.lock();
         locked.without_power.remove(&node);
         locked.listeners.insert(node, Listener::default());
         Interface { network: Arc::clone(network), node }
     }
+
+    /// Begins a connection. Bytes that are written before it is open follow the first packet.
+    pub fn connect(&self, peer: usize) -> SocketHandle {
+        let (mut network, route) = (self.network.lock(), (self.node, peer));
+        network.last_socket += 2;
+        let number = network.last_socket;
+        network.sockets.insert(number, Socket { route, ..Socket::default() });
+        network.send(number, route, Packet::Open);
+        SocketHandle { network: Arc::clone(&self.network), number }
+    }
+
+    /// The next connection that has arrived, with the node that it comes from.
+    pub fn poll_accept(&self, context: &mut Context<'_>) -> Poll<(SocketHandle, usize)> {
+        let mut locked = self.network.lock();
+        let Some(listener) = locked.listeners.get_mut(&self.node) else { return Poll::Pending };
+        listener.waker = Some(context.waker().clone());
+        let Some((number, from)) = listener.waiting.pop_front() else { return Poll::Pending };
+        Poll::Ready((SocketHandle { network: Arc::clone(&self.network), number }, from))
+    }
 }
 
 impl Transport for Interface {
     fn dial(&self, address: &str) -> Boxed<Result<Box<dyn Stream>, DialError>> {
-        let (network, node, peer) = (Arc::clone(&self.network), self.node, address.parse::<usize>());
+        let (interface, peer) = (self.clone(), address.parse::<usize>());
         Box::pin(async move {
-            let route = (node, peer.map_err(|error| DialError::Failed(error.to_string()))?);
-            let number = {
-                let mut network = network.lock();
-                network.last_socket += 2;
-                let number = network.last_socket;
-                network.sockets.insert(number, Socket { route, ..Socket::default() });
-                network.send(number, route, Packet::Open);
-                number
-            };
-            let stream = SocketHandle { network, number };
-            poll_fn(|context| match stream.network.lock().sockets.get_mut(&number) {
+            let stream = interface.connect(peer.map_err(|error| DialError::Failed(error.to_string()))?);
+            poll_fn(|context| match stream.network.lock().sockets.get_mut(&stream.number) {
                 Some(socket) if socket.state == State::Dialling => {
                     socket.reader = Some(context.waker().clone());
                     Poll::Pending
@@ -224,21 +253,42 @@ impl Transport for Interface {
     }
 
     fn accept(&self) -> Boxed<Incoming> {
-        let (network, node) = (Arc::clone(&self.network), self.node);
-        Box::pin(poll_fn(move |context| {
-            let mut locked = network.lock();
-            let Some(listener) = locked.listeners.get_mut(&node) else { return Poll::Pending };
-            listener.waker = Some(context.waker().clone());
-            let Some((number, from)) = listener.waiting.pop_front() else { return Poll::Pending };
-            let stream: Box<dyn Stream> = Box::new(SocketHandle { network: Arc::clone(&network), number });
-            Poll::Ready(Incoming { from: format!("{from}:{number}"), stream: Box::pin(async { Ok(stream) }) })
-        }))
+        let interface = self.clone();
+        Box::pin(async move {
+            let (stream, from) = poll_fn(|context| interface.poll_accept(context)).await;
+            let from = format!("{from}:{}", stream.number);
+            Incoming { from, stream: Box::pin(async { Ok(Box::new(stream) as Box<dyn Stream>) }) }
+        })
     }
 }
 
-struct SocketHandle {
+/// One end of a connection. Dropping it closes the socket.
+pub struct SocketHandle {
     network: Arc<Mutex<Network>>,
     number: u64,
+}
+
+impl SocketHandle {
+    /// Ready when a read has a result.
+    pub fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<()> {
+        match self.network.lock().sockets.get_mut(&self.number) {
+            Some(socket) if socket.arrived.is_empty() && !socket.is_closed() => {
+                socket.reader = Some(context.waker().clone());
+                Poll::Pending
+            }
+            _ => Poll::Ready(()),
+        }
+    }
+
+    /// Whether the peer has closed or reset the connection.
+    pub fn is_closed_by_peer(&self) -> bool {
+        self.network.lock().sockets.get(&self.number).is_none_or(Socket::is_closed)
+    }
+
+    /// The bytes that have arrived and were not read.
+    pub fn unread_bytes(&self) -> usize {
+        self.network.lock().sockets.get(&self.number).map_or(0, |socket| socket.arrived.len())
+    }
 }
 
 fn usable(sockets: &mut BTreeMap<u64, Socket>, number: u64) -> io::Result<&mut Socket> {
@@ -259,7 +309,7 @@ impl AsyncRead for SocketHandle {
     ) -> Poll<io::Result<()>> {
         let network = &mut *self.network.lock();
         let socket = usable(&mut network.sockets, self.number)?;
-        if socket.arrived.is_empty() && socket.state == State::Open {
+        if socket.arrived.is_empty() && !socket.is_closed() {
             socket.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
@@ -286,12 +336,12 @@ impl AsyncWrite for SocketHandle {
     ) -> Poll<io::Result<usize>> {
         let network = &mut *self.network.lock();
         let socket = usable(&mut network.sockets, self.number)?;
-        if socket.unread == WINDOW {
+        if socket.unread == network.window {
             socket.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
         let offered: usize = slices.iter().map(|slice| slice.len()).sum();
-        let count = portion(offered.min(WINDOW - socket.unread), &mut network.random);
+        let count = portion(offered.min(network.window - socket.unread), &mut network.random);
         let mut bytes = Vec::with_capacity(count);
         slices
             .iter()

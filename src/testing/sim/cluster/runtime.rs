@@ -12,13 +12,15 @@ use std::time::Duration;
 
 /// Milliseconds since the seed began. No node sees this time.
 #[derive(Clone, Default)]
-pub(crate) struct TrueTime(Arc<AtomicU64>);
+pub struct TrueTime(Arc<AtomicU64>);
 
 impl TrueTime {
+    /// The present time.
     pub fn now(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
+    /// Moves the time forward.
     pub fn advance_to(&self, time: u64) {
         self.0.fetch_max(time, Ordering::Relaxed);
     }

@@ -132,7 +132,7 @@ impl State {
         if count_down(&mut self.faults.failing_write) {
             return Err(io::Error::other("injected EIO"));
         }
-        let mut bytes: Vec<u8> = from.iter().flat_map(|slice| slice.iter().copied()).collect();
+        let mut bytes = from.iter().map(|slice| &**slice).collect::<Vec<&[u8]>>().concat();
         if self.faults.short_write_one_in > 0
             && bytes.len() > 1
             && self.random.one_in(self.faults.short_write_one_in)

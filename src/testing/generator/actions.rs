@@ -1,0 +1,149 @@
+//! An operator's actions, as requests of the HTTP API.
+
+use crate::model::{Answer, Preview};
+use crate::oracle::access;
+use crate::plan::{Action, Order, Plan, Queue, Settings, Step, User};
+use crate::report::{Checked, reach};
+use crate::settings::{DEAD_LETTER_KEY, dead_letter_exchange};
+use crate::world::World;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The last dry run, which [`Step::Confirm`] carries out.
+pub struct Previewed {
+    order: Order,
+    token: String,
+    preview: Preview,
+}
+
+fn escape(name: &str) -> String {
+    utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
+}
+
+fn policy(queue: &Queue, settings: &Settings) -> Value {
+    let keys = settings.iter().map(|(name, value)| (name.trim_start_matches("x-").to_owned(), value.clone()));
+    let pattern: String = queue.name.bytes().map(|byte| format!("\\x{byte:02x}")).collect();
+    json!({"pattern": format!("^{pattern}$"), "apply-to": "queues", "definition": Value::from_iter(keys)})
+}
+
+/// The routing keys with which the plan's messages may reach a queue. The dead-letter exchange routes only these, so
+/// that a retry that changes a key loses its message.
+fn routing_keys(plan: &Plan, queue: usize) -> BTreeSet<&str> {
+    let name = &*plan.queues[queue].name;
+    let used = plan.steps.iter().filter_map(|step| match step {
+        Step::Publish { batch, .. } => {
+            batch.topic.as_deref().or(batch.queues.contains(&queue).then_some(name))
+        }
+        _ => None,
+    });
+    // In a cluster, an oracle publishes too.
+    used.chain([DEAD_LETTER_KEY]).chain((plan.nodes > 1).then_some(name)).collect()
+}
+
+impl World {
+    /// Declares the exchange that leads from a queue to the queue for its dead letters.
+    pub fn route_dead_letters(&mut self, source: usize, target: usize) -> Checked {
+        let (exchange, target) = (dead_letter_exchange(source), escape(&self.plan.queues[target].name));
+        self.demand(
+            0,
+            &format!("PUT /api/exchanges/%2F/{exchange}"),
+            r#"{"type": "direct", "durable": true}"#,
+        )?;
+        let bodies: Vec<_> = routing_keys(&self.plan, source)
+            .iter()
+            .map(|key| json!({"routing_key": key}).to_string())
+            .collect();
+        let request = format!("POST /api/bindings/%2F/e/{exchange}/q/{target}");
+        bodies.iter().try_for_each(|body| self.demand(0, &request, body).map(drop))
+    }
+
+    /// The method with the path, and the body.
+    fn request(&self, Order { queue: number, action, .. }: &Order) -> (String, Value) {
+        let (queue, none) = (&self.plan.queues[*number], Value::Null);
+        let (name, pattern) = (escape(&queue.name), queue.pattern.as_deref().unwrap_or_default());
+        let on_queue = |method, rest| format!("{method} /api/queues/%2F/{name}{rest}");
+        let on_policy = |method, is_operator| {
+            format!("{method} /api/{}policies/%2F/{number}", if is_operator { "operator-" } else { "" })
+        };
+        let binding = format!("/api/bindings/%2F/e/amq.topic/q/{name}");
+        match action {
+            Action::SetPolicy { is_operator, settings } => {
+                (on_policy("PUT", *is_operator), policy(queue, settings))
+            }
+            Action::DeletePolicy { is_operator } => (on_policy("DELETE", *is_operator), none),
+            Action::Update(arguments) => (on_queue("PATCH", ""), json!({"arguments": arguments})),
+            Action::Purge => (on_queue("DELETE", "/contents"), none),
+            Action::Delete => (on_queue("DELETE", ""), none),
+            Action::Bind => (format!("POST {binding}"), json!({"routing_key": pattern})),
+            // The last segment is the key in the encoding of a form, which the path encodes again.
+            Action::Unbind => (
+                format!("DELETE {binding}/{}", escape(&pattern.replace('#', "%23").replace('*', "%2A"))),
+                none,
+            ),
+            Action::Pause => (on_queue("PUT", "/pause"), none),
+            Action::Resume => (on_queue("PUT", "/resume"), none),
+            Action::Retry => (on_queue("POST", "/retry"), json!({})),
+            Action::Move => {
+                let destination = &self.plan.queues[self.model.source(*number)].name;
+                (on_queue("POST", "/move"), json!({"destination": destination}))
+            }
+            Action::Discard => (on_queue("POST", "/discard"), json!({"count": 10})),
+            Action::Deliver => (on_queue("POST", "/deliver"), json!({})),
+            Action::Browse => (on_queue("POST", "/browse"), json!({"count": 10})),
+            Action::Get => (
+                on_queue("POST", "/get"),
+                json!({"count": 10, "ackmode": "ack_requeue_true", "encoding": "base64"}),
+            ),
+            Action::CloseConnections => {
+                (format!("DELETE /api/connections/username/{}", User::Administrator.name()), none)
+            }
+        }
+    }
+
+    fn send(&mut self, order: &Order, query: &str) -> Checked<(Answer, String)> {
+        let (request, body) = self.request(order);
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let (status, body) = self.http_as(order.user, order.node, &format!("{request}{query}"), &body)?;
+        access::check_action(order, status)?;
+        let answer = match status {
+            200..300 => Answer::Done,
+            400..500 => Answer::Refused,
+            _ => Answer::Unknown,
+        };
+        let action = format!("{:?}", order.action);
+        reach(format!("action: {} {answer:?}", action.split([' ', '(']).next().unwrap_or_default()));
+        Ok((answer, body))
+    }
+
+    fn carry_out(&mut self, order: &Order, query: &str, preview: Option<Preview>) -> Checked<Answer> {
+        let change = self.model.begin_change(order.queue, &order.action, preview);
+        let (answer, _) = self.send(order, query)?;
+        self.model.end_change(change, answer);
+        Ok(answer)
+    }
+
+    pub fn administer(&mut self, order: &Order) -> Checked<Answer> {
+        self.carry_out(order, "", None)
+    }
+
+    pub fn preview(&mut self, order: Order) -> Checked {
+        let body: Value = serde_json::from_str(&self.send(&order, "?dry_run=true")?.1).unwrap_or_default();
+        let losses =
+            ["would_lose", "would_expire"].iter().filter_map(|it| body["preview"][it].as_u64()).sum();
+        let preview = Preview { losses, messages: self.model.messages.len() };
+        self.previewed = body["preview"]["confirm"].as_str().map(|token| Previewed {
+            order,
+            token: escape(token),
+            preview,
+        });
+        Ok(())
+    }
+
+    pub fn confirm(&mut self) -> Checked {
+        let Some(Previewed { order, token, preview }) = self.previewed.take() else { return Ok(()) };
+        let answer = self.carry_out(&order, &format!("?confirm={token}"), Some(preview))?;
+        reach(format!("confirmation: {answer:?}"));
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! An AMQP 0-9-1 client. It consumes on a channel of its own, so that acknowledgements are not part of transactions.
+
+use super::protocol::{Codec, Command, DELAY_HEADER, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use crate::model::{Message, Outcome};
+use crate::plan::{Profile, Publishing, Queue, User};
+use crate::report::{Checked, violation};
+use crate::settings::KEY_HEADER;
+use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
+use fairlead_amqp_0_9_1::codec::{Payload, TableWriter, frame};
+use fairlead_amqp_0_9_1::spec::{
+    BasicProperties, Method, basic, channel, confirm, connection, exchange, queue, tx,
+};
+use frame::encode_method;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+const PUBLISHING: u16 = 1;
+const CONSUMING: u16 = 2;
+const FRAME_MAX: u32 = 131_072;
+const FRAME_OVERHEAD: usize = 8;
+const BASIC_CLASS: u16 = 60;
+
+pub struct Amqp091 {
+    profile: Profile,
+    last_confirm: u64,
+    /// The numbers of messages by their delivery tags.
+    unconfirmed: BTreeMap<u64, usize>,
+    /// The channels that are still being opened, and the event that follows the last one.
+    opening: (u16, Option<Event>),
+    /// The event whose body is arriving, with the size of that body once it is known.
+    content: Option<(Event, Option<u64>)>,
+}
+
+fn malformed<T>(what: impl Debug) -> Checked<T> {
+    violation("content: an AMQP 0-9-1 client cannot decode what it receives", format_args!("{what:?}"))
+}
+
+fn declare(queue: &Queue, output: &mut Vec<u8>) {
+    let mut arguments = TableWriter::new();
+    for (name, value) in &queue.arguments {
+        match value {
+            Value::Bool(flag) => arguments.put_bool(name, *flag),
+            Value::String(text) => arguments.put_str(name, text),
+            number => arguments.put_i64(name, number.as_i64().unwrap_or_default()),
+        };
+    }
+    let (queue, arguments) = (&*queue.name, arguments.as_table());
+    encode_method(
+        output,
+        PUBLISHING,
+        &queue::Declare { queue, durable: true, arguments, ..Default::default() },
+    );
+}
+
+fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8], output: &mut Vec<u8>) {
+    let (mut headers, mut properties, key) = (TableWriter::new(), Vec::new(), message.key.to_string());
+    headers.put_str(KEY_HEADER, &key).put_str(ID_HEADER, &key);
+    if message.delay > 0 {
+        headers.put_i64(DELAY_HEADER, message.delay.cast_signed());
+    }
+    let (headers, delivery_mode) = (Some(headers.as_table()), Some(1 + u8::from(message.is_persistent)));
+    BasicProperties { headers, delivery_mode, ..Default::default() }.encode(&mut properties);
+    encode_method(
+        output,
+        PUBLISHING,
+        &basic::Publish { exchange, routing_key, mandatory: true, ..Default::default() },
+    );
+    frame::encode_header(output, PUBLISHING, BASIC_CLASS, body.len() as u64, &properties);
+    body.chunks(FRAME_MAX as usize - FRAME_OVERHEAD)
+        .for_each(|part| frame::encode_body(output, PUBLISHING, part));
+}
+
+impl Amqp091 {
+    pub fn new(profile: Profile) -> Amqp091 {
+        Amqp091 { profile, last_confirm: 0, unconfirmed: BTreeMap::new(), opening: (0, None), content: None }
+    }
+
+    fn log_in(&self, output: &mut Vec<u8>) {
+        let mut properties = TableWriter::new();
+        properties.put_table("capabilities", |table| {
+            for name in ["connection.blocked", "consumer_cancel_notify", "authentication_failure_close"] {
+                table.put_bool(name, true);
+            }
+        });
+        let response = format!("\0{}\0{}", self.profile.user.name(), User::PASSWORD);
+        let (client_properties, response) = (properties.as_table(), response.as_bytes());
+        let login = connection::StartOk { client_properties, mechanism: "PLAIN", response, locale: "en_US" };
+        encode_method(output, 0, &login);
+    }
+
+    fn open_channels(&mut self, first: u16, count: u16, then: Event, output: &mut Vec<u8>) {
+        (first..first + count).for_each(|channel| encode_method(output, channel, &channel::Open));
+        self.opening = (count, Some(then));
+    }
+
+    fn confirm(&mut self, tag: u64, multiple: bool, is_accepted: bool) -> Checked<Event> {
+        let confirmed = self.unconfirmed.extract_if(if multiple { 0 } else { tag }..=tag, |_, _| true);
+        let numbers: Vec<usize> = confirmed.map(|(_, number)| number).collect();
+        if numbers.is_empty() {
+            malformed(("a confirm of nothing", tag))
+        } else {
+            Ok(Event::Confirmed { numbers, is_accepted })
+        }
+    }
+
+    fn on_method(
+        &mut self,
+        channel: u16,
+        method: Method<'_>,
+        output: &mut Vec<u8>,
+    ) -> Checked<Option<Event>> {
+        let consumer = |tag: &str| tag.parse().or_else(malformed);
+        match method {
+            Method::ConnectionStart(_) => self.log_in(output),
+            Method::ConnectionTune(connection::Tune { channel_max, .. }) => {
+                let heartbeat = if self.profile.has_heartbeats { HEARTBEAT_SECONDS } else { 0 };
+                encode_method(
+                    output,
+                    0,
+                    &connection::TuneOk { channel_max, frame_max: FRAME_MAX, heartbeat },
+                );
+                encode_method(output, 0, &connection::Open { virtual_host: "/" });
+            }
+            Method::ConnectionOpenOk(_) => {
+                self.open_channels(PUBLISHING, 2, Event::Opened, output);
+                match self.profile.publishing {
+                    Publishing::Plain => {}
+                    Publishing::Confirms => {
+                        encode_method(output, PUBLISHING, &confirm::Select { nowait: false })
+                    }
+                    Publishing::Transactions => encode_method(output, PUBLISHING, &tx::Select),
+                }
+            }
+            Method::ChannelOpenOk(_) if self.opening.0 > 0 => {
+                self.opening.0 -= 1;
+                return Ok(self.opening.1.take_if(|_| self.opening.0 == 0));
+            }
+            Method::ConfirmSelectOk(_) | Method::TxSelectOk(_) | Method::BasicQosOk(_) => {}
+            Method::BasicDeliver(it) if channel == CONSUMING => {
+                let (consumer, tag) = (consumer(it.consumer_tag)?, it.delivery_tag.to_string());
+                let event = Event::Delivered { consumer, tag, is_flagged: it.redelivered, body: Vec::new() };
+                self.content = Some((event, None));
+            }
+            Method::BasicReturn(_) => self.content = Some((Event::Returned(Vec::new()), None)),
+            other => {
+                return Ok(Some(match other {
+                    Method::QueueDeclareOk(it) => Event::Done(it.message_count),
+                    Method::QueuePurgeOk(_)
+                    | Method::ExchangeDeclareOk(_)
+                    | Method::BasicConsumeOk(_)
+                    | Method::TxCommitOk(_)
+                    | Method::TxRollbackOk(_) => Event::Done(0),
+                    Method::BasicAck(it) => self.confirm(it.delivery_tag, it.multiple, true)?,
+                    Method::BasicNack(it) => self.confirm(it.delivery_tag, it.multiple, false)?,
+                    Method::BasicCancel(it) => Event::Cancelled { consumer: consumer(it.consumer_tag)? },
+                    Method::ConnectionBlocked(_) => Event::Blocked(true),
+                    Method::ConnectionUnblocked(_) => Event::Blocked(false),
+                    Method::ConnectionClose(connection::Close { reply_code, reply_text, .. })
+                    | Method::ChannelClose(channel::Close { reply_code, reply_text, .. }) => {
+                        Event::Closed { code: Some(reply_code), text: reply_text.to_owned() }
+                    }
+                    unexpected => return malformed(unexpected),
+                }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Codec for Amqp091 {
+    fn open(&mut self, output: &mut Vec<u8>) {
+        output.extend(PROTOCOL_HEADER);
+    }
+
+    fn send(&mut self, command: Command<'_>, output: &mut Vec<u8>) -> bool {
+        match command {
+            Command::Heartbeat => frame::encode_heartbeat(output),
+            Command::Publish { number, message, route, body } => {
+                publish(message, route, body, output);
+                if self.profile.publishing == Publishing::Confirms {
+                    self.last_confirm += 1;
+                    self.unconfirmed.insert(self.last_confirm, number);
+                }
+            }
+            Command::Settle { tag, outcome } => {
+                let delivery_tag = tag.parse().unwrap_or_default();
+                if outcome == Outcome::Consumed {
+                    encode_method(output, CONSUMING, &basic::Ack { delivery_tag, multiple: false });
+                } else {
+                    let requeue = outcome == Outcome::Requeued;
+                    encode_method(output, CONSUMING, &basic::Reject { delivery_tag, requeue });
+                }
+            }
+            Command::Declare(queue) => declare(queue, output),
+            Command::Count(queue) => {
+                encode_method(
+                    output,
+                    CONSUMING,
+                    &queue::Declare { queue, passive: true, ..Default::default() },
+                );
+            }
+            Command::Purge(queue) => {
+                encode_method(output, CONSUMING, &queue::Purge { queue, no_wait: false })
+            }
+            Command::Consume { consumer, queue, prefetch, acknowledges } => {
+                let (consumer_tag, no_ack) = (&*consumer.to_string(), !acknowledges);
+                encode_method(
+                    output,
+                    CONSUMING,
+                    &basic::Qos { prefetch_count: prefetch, ..Default::default() },
+                );
+                encode_method(
+                    output,
+                    CONSUMING,
+                    &basic::Consume { queue, consumer_tag, no_ack, ..Default::default() },
+                );
+            }
+            Command::Commit => encode_method(output, PUBLISHING, &tx::Commit),
+            Command::Rollback => encode_method(output, PUBLISHING, &tx::Rollback),
+            Command::RoundTrip => {
+                let query = exchange::Declare { exchange: "amq.direct", passive: true, ..Default::default() };
+                encode_method(output, PUBLISHING, &query);
+            }
+            Command::OpenChannels(count) => self.open_channels(CONSUMING + 1, count, Event::Done(0), output),
+        }
+        true
+    }
+
+    fn receive(&mut self, input: &[u8], output: &mut Vec<u8>, events: &mut Vec<Event>) -> Checked<usize> {
+        let Some((frame, length)) = frame::decode(input, FRAME_MAX).or_else(malformed)? else { return Ok(0) };
+        match (frame.payload, &mut self.content) {
+            (Payload::Heartbeat, _) => {}
+            (Payload::Method(bytes), None) => {
+                events.extend(self.on_method(
+                    frame.channel,
+                    Method::decode(bytes).or_else(malformed)?,
+                    output,
+                )?);
+            }
+            (Payload::Header { body_size, properties, .. }, Some((_, size @ None))) => {
+                BasicProperties::decode(properties).or_else(malformed)?;
+                *size = Some(body_size);
+            }
+            (
+                Payload::Body(part),
+                Some((Event::Delivered { body, .. } | Event::Returned(body), Some(size))),
+            ) => {
+                body.extend_from_slice(part);
+                if body.len() as u64 >= *size {
+                    events.extend(self.content.take().map(|(event, _)| event));
+                }
+            }
+            _ => return malformed(("a frame out of order on channel", frame.channel)),
+        }
+        Ok(length)
+    }
+}

@@ -1,0 +1,94 @@
+//! A client, which works through its tasks and tells the model what it does and sees.
+//!
+//! - `protocol`: commands and events. `amqp_0_9_1`, `amqp_0_10`, `amqp_1_0`, `mqtt` and `stomp` turn them into bytes.
+//! - `session`: the state of one connection.
+//! - `socket`: its bytes.
+
+mod amqp_0_10;
+mod amqp_0_9_1;
+mod amqp_1_0;
+mod mqtt;
+mod protocol;
+mod session;
+mod socket;
+mod stomp;
+
+pub use socket::Socket;
+
+use crate::model::Model;
+use crate::node::AMQP_PORT;
+use crate::plan::{Batch, Profile, Settling};
+use crate::report::{Checked, note};
+use fairlead_sim::cluster::network::Interface;
+use session::Session;
+use std::collections::VecDeque;
+
+/// Queues are named by their positions in the model.
+#[derive(Clone, Debug)]
+pub enum Task {
+    Publish(Batch),
+    Declare(usize),
+    Count(usize),
+    Purge(usize),
+    Consume { queue: usize, prefetch: u16, settling: Settling },
+    Commit,
+    Rollback,
+    RoundTrip,
+    OpenChannels(u16),
+}
+
+pub struct Client {
+    pub profile: Profile,
+    pub tasks: VecDeque<Task>,
+    pub is_stalled: bool,
+    session: Option<Session>,
+}
+
+impl Client {
+    pub fn new(profile: Profile) -> Client {
+        Client { profile, tasks: VecDeque::new(), is_stalled: false, session: None }
+    }
+
+    /// The number of its connection in the model.
+    pub fn connection(&self) -> Option<usize> {
+        self.session.as_ref().map(|session| session.connection)
+    }
+
+    /// Whether it waits for the broker.
+    pub fn is_waiting(&self) -> bool {
+        !self.is_stalled && (!self.tasks.is_empty() || self.session.as_ref().is_some_and(Session::is_waiting))
+    }
+
+    pub fn is_opening_channels(&self) -> bool {
+        matches!(self.session.as_ref().and_then(Session::request), Some(Task::OpenChannels(_)))
+    }
+
+    /// The answer to its last [`Task::Count`].
+    pub fn count(&self) -> Option<u32> {
+        self.session.as_ref()?.count
+    }
+
+    /// Closes the socket, and gives up the remaining tasks.
+    pub fn leave(&mut self, model: &mut Model) {
+        self.tasks.clear();
+        if let Some(session) = self.session.take() {
+            note(format_args!("connection {} ends", session.connection));
+            model.end_connection(session.connection);
+        }
+    }
+
+    /// Does all that it can do now. Returns whether any bytes have moved.
+    pub fn run(&mut self, model: &mut Model, network: &Interface) -> Checked<bool> {
+        if self.is_stalled || (self.session.is_none() && self.tasks.is_empty()) {
+            return Ok(false);
+        }
+        let session = self.session.get_or_insert_with(|| {
+            Session::new(self.profile, Socket::new(network.connect(AMQP_PORT + self.profile.node)), model)
+        });
+        let has_moved = session.run(&mut self.tasks, model)?;
+        if session.has_ended() {
+            self.leave(model);
+        }
+        Ok(has_moved)
+    }
+}

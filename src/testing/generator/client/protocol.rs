@@ -1,0 +1,82 @@
+//! What a client can say and hear, in any protocol.
+
+use crate::model::{Message, Outcome};
+use crate::plan::Queue;
+use crate::report::Checked;
+
+pub const HEARTBEAT_SECONDS: u16 = 10;
+pub const DELAY_HEADER: &str = "x-opt-delivery-delay";
+pub const ID_HEADER: &str = "x-deduplication-header";
+
+/// All commands from `Declare` on are answered with [`Event::Done`].
+pub enum Command<'a> {
+    Heartbeat,
+    Publish {
+        number: usize,
+        message: &'a Message,
+        /// The exchange and the routing key.
+        route: (&'a str, &'a str),
+        body: &'a [u8],
+    },
+    Settle {
+        tag: &'a str,
+        outcome: Outcome,
+    },
+    Declare(&'a Queue),
+    /// Asks for the number of ready messages.
+    Count(&'a str),
+    Purge(&'a str),
+    Consume {
+        consumer: usize,
+        queue: &'a str,
+        prefetch: u16,
+        acknowledges: bool,
+    },
+    Commit,
+    Rollback,
+    /// Does nothing, on the channel that publishes.
+    RoundTrip,
+    OpenChannels(u16),
+}
+
+#[derive(Debug)]
+pub enum Event {
+    Opened,
+    /// With the count, if one was asked for.
+    Done(u32),
+    Confirmed {
+        numbers: Vec<usize>,
+        is_accepted: bool,
+    },
+    /// The body of a message that has reached no queue.
+    Returned(Vec<u8>),
+    Delivered {
+        consumer: usize,
+        tag: String,
+        is_flagged: bool,
+        body: Vec<u8>,
+    },
+    Cancelled {
+        consumer: usize,
+    },
+    Blocked(bool),
+    /// The broker has closed the connection or a channel. `code` is that of AMQP 0-9-1, if the protocol has one.
+    Closed {
+        code: Option<u16>,
+        text: String,
+    },
+}
+
+/// The client's side of one connection.
+pub trait Codec {
+    /// Writes the first bytes of the connection.
+    fn open(&mut self, output: &mut Vec<u8>);
+    /// Whether it has the credit for a message to this exchange and key. If necessary, it asks for that.
+    fn can_publish(&mut self, _route: (&str, &str), _output: &mut Vec<u8>) -> bool {
+        true
+    }
+    /// Returns false if the protocol has no such command.
+    fn send(&mut self, command: Command<'_>, output: &mut Vec<u8>) -> bool;
+    /// Decodes the first frame strictly, and returns its length. 0 says that it is incomplete.
+    fn receive(&mut self, input: &[u8], output: &mut Vec<u8>, events: &mut Vec<Event>) -> Checked<usize>;
+}

@@ -1,0 +1,350 @@
+//! One connection of a client. It sends one request at a time, and publishes without waiting for confirms.
+
+use super::amqp_0_9_1::Amqp091;
+use super::amqp_0_10::Amqp010;
+use super::amqp_1_0::Amqp10;
+use super::mqtt::Mqtt;
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
+use super::stomp::Stomp;
+use super::{Socket, Task};
+use crate::model::{Address, Consumer, Delivery, Model, Outcome, Status};
+use crate::oracle::order::Order;
+use crate::oracle::{access, content, fate};
+use crate::os;
+use crate::plan::{Batch, Profile, Protocol, Publishing, Settling};
+use crate::report::{Checked, note, reach, violation};
+use std::collections::VecDeque;
+
+/// The client encodes further messages while it has fewer bytes to write.
+const OUTPUT_BYTES: usize = 64 << 10;
+
+struct Request {
+    task: Task,
+    /// The messages whose fate the answer decides.
+    messages: Vec<usize>,
+    /// Whether the user had lost its permissions when the request was sent.
+    was_revoked: bool,
+}
+
+pub struct Session {
+    pub connection: usize,
+    pub count: Option<u32>,
+    profile: Profile,
+    socket: Socket,
+    codec: Box<dyn Codec>,
+    is_open: bool,
+    is_closed: bool,
+    request: Option<Request>,
+    unconfirmed: usize,
+    /// The messages without confirms since the last round trip.
+    unanswered: Vec<usize>,
+    next_heartbeat: u64,
+    order: Order,
+}
+
+impl Session {
+    pub fn new(profile: Profile, mut socket: Socket, model: &mut Model) -> Session {
+        let connection = model.connect(profile);
+        let mut codec: Box<dyn Codec> = match profile.protocol {
+            Protocol::Amqp091 => Box::new(Amqp091::new(profile)),
+            Protocol::Amqp010 => Box::new(Amqp010::new(profile, connection)),
+            Protocol::Amqp10 => Box::new(Amqp10::new(profile)),
+            Protocol::Mqtt => {
+                let queue = profile.session.map(|queue| &*model.queues[queue].queue.name);
+                Box::new(Mqtt::new(profile, connection, queue))
+            }
+            Protocol::Stomp => Box::new(Stomp::new(profile)),
+        };
+        codec.open(&mut socket.output);
+
+        note(format_args!("connection {connection} begins: {profile:?}"));
+        Session {
+            connection,
+            count: None,
+            profile,
+            socket,
+            codec,
+            is_open: false,
+            is_closed: false,
+            request: None,
+            unconfirmed: 0,
+            unanswered: Vec::new(),
+            next_heartbeat: 0,
+            order: Order::default(),
+        }
+    }
+
+    pub fn request(&self) -> Option<&Task> {
+        self.request.as_ref().map(|request| &request.task)
+    }
+
+    pub fn is_waiting(&self) -> bool {
+        self.request.is_some() || self.unconfirmed > 0 || !self.socket.output.is_empty()
+    }
+
+    pub fn has_ended(&self) -> bool {
+        self.is_closed || self.socket.has_ended
+    }
+
+    /// Returns whether any bytes have moved, other than its own heartbeats.
+    pub fn run(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) -> Checked<bool> {
+        let mut has_moved = self.socket.take_woken() && self.receive(model)?;
+        while !self.has_ended() {
+            while self.is_open
+                && self.request.is_none()
+                && self.socket.output.len() < OUTPUT_BYTES
+                && let Some(task) = tasks.pop_front_if(|task| self.can_begin(task, model))
+            {
+                self.begin(task, tasks, model);
+            }
+            if self.socket.output.is_empty() || !self.socket.write() {
+                break;
+            }
+            has_moved = true;
+        }
+        if self.profile.has_heartbeats && self.is_open && self.next_heartbeat <= os::now() {
+            self.next_heartbeat = os::now() + u64::from(HEARTBEAT_SECONDS) * 500;
+            self.codec.send(Command::Heartbeat, &mut self.socket.output);
+            self.socket.write();
+        }
+        Ok(has_moved)
+    }
+
+    fn receive(&mut self, model: &mut Model) -> Checked<bool> {
+        let (has_read, mut events, mut at) = (self.socket.read(), Vec::new(), 0);
+        let Socket { input, output, .. } = &mut self.socket;
+        while let length @ 1.. = self.codec.receive(&input[at..], output, &mut events)? {
+            at += length;
+        }
+        input.drain(..at);
+        // The client closes its socket at an error, so it settles nothing that it has read together with one.
+        self.is_closed =
+            self.socket.has_ended || events.iter().any(|event| matches!(event, Event::Closed { .. }));
+        events.into_iter().try_for_each(|event| self.on_event(event, model))?;
+        Ok(has_read)
+    }
+
+    fn can_begin(&mut self, task: &Task, model: &Model) -> bool {
+        let Task::Publish(batch) = task else { return true };
+        next_address(batch, model)
+            .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
+    }
+
+    fn begin(&mut self, task: Task, tasks: &mut VecDeque<Task>, model: &mut Model) {
+        let messages = match task {
+            Task::Publish(batch) => return self.publish(batch, tasks, model),
+            Task::Commit | Task::Rollback if self.profile.publishing != Publishing::Transactions => return,
+            Task::Commit | Task::Rollback => {
+                std::mem::take(&mut model.connections[self.connection].uncommitted)
+            }
+            Task::RoundTrip => std::mem::take(&mut self.unanswered),
+            Task::Purge(queue) => {
+                model.begin_purge(queue);
+                model.ready(queue)
+            }
+            // An MQTT client already has its only consumer, which can only acknowledge.
+            Task::Consume { settling, .. } if self.profile.protocol == Protocol::Mqtt => {
+                let consumers = model.connections[self.connection].consumers.iter_mut();
+                return consumers
+                    .filter(|_| settling == Settling::Never)
+                    .for_each(|it| it.settling = settling);
+            }
+            Task::Consume { queue, settling, .. } => {
+                model.connections[self.connection].consumers.push(Consumer {
+                    queue,
+                    settling,
+                    is_active: false,
+                });
+                Vec::new()
+            }
+            Task::OpenChannels(count) => {
+                model.connections[self.connection].leaked_channels += u64::from(count);
+                Vec::new()
+            }
+            Task::Declare(_) | Task::Count(_) => Vec::new(),
+        };
+        let name = |queue: usize| &*model.queues[queue].queue.name;
+        let command = match task {
+            Task::Declare(queue) => Command::Declare(&model.queues[queue].queue),
+            Task::Count(queue) => Command::Count(name(queue)),
+            Task::Purge(queue) => Command::Purge(name(queue)),
+            Task::Consume { queue, prefetch, settling } => {
+                let consumer = model.connections[self.connection].consumers.len() - 1;
+                Command::Consume {
+                    consumer,
+                    queue: name(queue),
+                    prefetch,
+                    acknowledges: settling != Settling::Automatic,
+                }
+            }
+            Task::Commit => Command::Commit,
+            Task::Rollback => Command::Rollback,
+            Task::RoundTrip | Task::Publish(_) => Command::RoundTrip,
+            Task::OpenChannels(count) => Command::OpenChannels(count),
+        };
+        if self.codec.send(command, &mut self.socket.output) {
+            note(format_args!("connection {} asks {task:?}", self.connection));
+            self.request = Some(Request { task, messages, was_revoked: model.is_revoked(self.profile.user) });
+        }
+    }
+
+    /// Sends the next message of a batch, and puts the rest back.
+    fn publish(&mut self, mut batch: Batch, tasks: &mut VecDeque<Task>, model: &mut Model) {
+        if batch.count == 0 {
+            if !self.unanswered.is_empty() {
+                tasks.push_front(Task::RoundTrip);
+            }
+            return;
+        }
+        let address = next_address(&batch, model);
+        batch.count -= 1;
+        if let Some(address) = address {
+            let number = model.publish(self.connection, &batch, address, os::now());
+            let message = &model.messages[number];
+            let (route, body) = (model.route(&message.address), &content::body(number, message.size));
+            self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
+            match self.profile.publishing {
+                Publishing::Plain => self.unanswered.push(number),
+                Publishing::Confirms => self.unconfirmed += 1,
+                Publishing::Transactions => model.connections[self.connection].uncommitted.push(number),
+            }
+        }
+        tasks.push_front(Task::Publish(batch));
+    }
+
+    fn on_event(&mut self, event: Event, model: &mut Model) -> Checked {
+        if !matches!(event, Event::Delivered { .. } | Event::Returned(_)) {
+            note(format_args!("connection {} hears {event:?}", self.connection));
+        }
+        match event {
+            Event::Opened => self.is_open = true,
+            Event::Done(count) => return self.on_answer(count, model),
+            Event::Confirmed { numbers, is_accepted } => {
+                self.unconfirmed -= numbers.len();
+                reach(format!("confirm: {is_accepted}"));
+                for number in numbers {
+                    let status = if is_accepted { Status::Confirmed } else { after_nack(model, number) };
+                    set_status(model, &[number], status);
+                }
+            }
+            Event::Returned(body) => {
+                let number = content::identify(model, &body)?;
+                note(format_args!("connection {} gets message {number} back", self.connection));
+                fate::check_return(model, number);
+                model.messages[number].status = Status::Void("it was returned");
+            }
+            Event::Delivered { consumer, tag, is_flagged, body } => {
+                return self.on_delivery(consumer, &tag, is_flagged, &body, model);
+            }
+            Event::Cancelled { consumer } => {
+                let Consumer { queue, is_active, .. } =
+                    &mut model.connections[self.connection].consumers[consumer];
+                *is_active = false;
+                let queue = *queue;
+                fate::check_cancellation(model, queue);
+            }
+            Event::Blocked(is_blocked) => model.connections[self.connection].is_blocked = is_blocked,
+            Event::Closed { code, text } => {
+                return access::check_refusal(model, self.profile, code, &text);
+            }
+        }
+        Ok(())
+    }
+
+    fn on_answer(&mut self, count: u32, model: &mut Model) -> Checked {
+        let Some(Request { task, messages, was_revoked }) = self.request.take() else {
+            return violation(
+                "content: an answer to no request",
+                format_args!("connection {}", self.connection),
+            );
+        };
+        access::check_success(&task, was_revoked)?;
+        match task {
+            Task::Declare(queue) => model.queues[queue].is_declared = true,
+            Task::Count(_) => self.count = Some(count),
+            Task::Purge(queue) => model.end_purge(queue, &messages),
+            Task::Consume { .. } => {
+                model.connections[self.connection]
+                    .consumers
+                    .last_mut()
+                    .into_iter()
+                    .for_each(|it| it.is_active = true);
+            }
+            Task::Commit => set_status(model, &messages, Status::Confirmed),
+            Task::Rollback => set_status(model, &messages, Status::Void("it was rolled back")),
+            Task::RoundTrip => set_status(model, &messages, Status::Unopposed),
+            Task::Publish(_) | Task::OpenChannels(_) => {}
+        }
+        Ok(())
+    }
+
+    fn on_delivery(
+        &mut self,
+        consumer: usize,
+        tag: &str,
+        is_flagged: bool,
+        body: &[u8],
+        model: &mut Model,
+    ) -> Checked {
+        let (connection, number) = (self.connection, content::identify(model, body)?);
+        let consumer = model.connections[connection].consumers.get(consumer);
+        let is_routed = |it: &&Consumer| model.messages[number].entry(model.source(it.queue)).is_some();
+        let Some(&Consumer { queue, settling, .. }) = consumer.filter(is_routed) else {
+            return violation("fate: a message reaches the wrong consumer", format_args!("message {number}"));
+        };
+        let is_settled = settling == Settling::Automatic || tag.is_empty();
+        let outcome = match settling {
+            _ if is_settled => Outcome::Consumed,
+            _ if self.is_closed => Outcome::Held,
+            Settling::Never => Outcome::Held,
+            Settling::RequeueOnce if !is_flagged => Outcome::Requeued,
+            Settling::Reject => Outcome::Rejected,
+            _ => Outcome::Consumed,
+        };
+        note(format_args!(
+            "connection {connection} gets message {number} from queue {queue}, flagged {is_flagged}: {outcome:?}"
+        ));
+        if !is_settled && outcome != Outcome::Held {
+            self.codec.send(Command::Settle { tag, outcome }, &mut self.socket.output);
+        }
+        let (at, source) = (os::now(), model.source(queue));
+        access::check_delivery(model, self.profile.user, number)?;
+        fate::check_delivery(model, number, queue, at);
+        if !is_flagged {
+            self.order.check(model, number, queue);
+        }
+        let delivery = Delivery { connection, at, is_flagged, is_dead_letter: queue != source, outcome };
+        model.messages[number].entry_mut(source).into_iter().for_each(|it| it.deliveries.push(delivery));
+        Ok(())
+    }
+}
+
+/// Where the next message of a batch goes. One for a queue whose declaration was refused is skipped.
+fn next_address(batch: &Batch, model: &Model) -> Option<Address> {
+    let queue = batch.queues[batch.count.checked_sub(1)? as usize % batch.queues.len()];
+    batch
+        .topic
+        .clone()
+        .map(Address::Topic)
+        .or(model.queues[queue].is_declared.then_some(Address::Queue(queue)))
+}
+
+/// A nacked message may be in its other queues, in a queue of another node, or among the dead letters.
+fn after_nack(model: &Model, number: usize) -> Status {
+    match &model.messages[number].entries[..] {
+        [entry] if !model.is_cluster && !model.queues[entry.queue].dead_letters_refusals() => {
+            Status::Void("it was nacked")
+        }
+        _ => Status::Unknown,
+    }
+}
+
+/// A message that is void stays so: a confirm follows the return of an unroutable message.
+fn set_status(model: &mut Model, numbers: &[usize], status: Status) {
+    for number in numbers {
+        let message = &mut model.messages[*number];
+        if !matches!(message.status, Status::Void(_)) {
+            message.status = status;
+        }
+    }
+}

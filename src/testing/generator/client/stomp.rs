@@ -1,0 +1,147 @@
+//! A STOMP 1.2 client. Receipts are its confirms.
+
+use super::protocol::{Codec, Command, DELAY_HEADER, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use crate::model::Outcome;
+use crate::plan::{Profile, Publishing, User};
+use crate::report::{Checked, violation};
+use crate::settings::KEY_HEADER;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// The header of a frame that is answered with [`Event::Done`].
+const ANSWERED: &str = "receipt:done\n";
+const IN_TRANSACTION: &str = "transaction:t\n";
+
+pub struct Stomp {
+    profile: Profile,
+    has_transaction: bool,
+}
+
+fn write(command: &str, headers: &str, body: &[u8], output: &mut Vec<u8>) {
+    for part in [command.as_bytes(), b"\n", headers.as_bytes(), b"\n", body, b"\0"] {
+        output.extend_from_slice(part);
+    }
+}
+
+fn destination((exchange, key): (&str, &str)) -> String {
+    let kind = if exchange.is_empty() { "amq/queue" } else { "topic" };
+    format!("destination:/{kind}/{}\n", utf8_percent_encode(key, NON_ALPHANUMERIC))
+}
+
+fn malformed<T>(head: &str) -> Checked<T> {
+    violation("content: a STOMP client cannot decode what it receives", head.escape_debug())
+}
+
+fn header<'a>(head: &'a str, name: &str) -> Option<&'a str> {
+    head.lines().skip(1).find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+fn event(head: &str, body: &[u8]) -> Option<Event> {
+    Some(match head.lines().next()? {
+        "CONNECTED" => Event::Opened,
+        "RECEIPT" => match header(head, "receipt-id")? {
+            "done" => Event::Done(0),
+            number => Event::Confirmed { numbers: vec![number.parse().ok()?], is_accepted: true },
+        },
+        "MESSAGE" => Event::Delivered {
+            consumer: header(head, "subscription")?.parse().ok()?,
+            tag: header(head, "ack").unwrap_or_default().to_owned(),
+            is_flagged: header(head, "redelivered")?.parse().ok()?,
+            body: body.to_vec(),
+        },
+        "ERROR" => Event::Closed { code: None, text: header(head, "message")?.to_owned() },
+        _ => return None,
+    })
+}
+
+impl Stomp {
+    pub fn new(profile: Profile) -> Stomp {
+        Stomp { profile, has_transaction: false }
+    }
+
+    fn begin(&mut self, output: &mut Vec<u8>) {
+        if !std::mem::replace(&mut self.has_transaction, true) {
+            write("BEGIN", IN_TRANSACTION, &[], output);
+        }
+    }
+
+    fn end(&mut self, command: &str, output: &mut Vec<u8>) {
+        self.begin(output);
+        self.has_transaction = false;
+        write(command, &[IN_TRANSACTION, ANSWERED].concat(), &[], output);
+    }
+}
+
+impl Codec for Stomp {
+    fn open(&mut self, output: &mut Vec<u8>) {
+        let interval = if self.profile.has_heartbeats { HEARTBEAT_SECONDS * 1000 } else { 0 };
+        let (user, password) = (self.profile.user.name(), User::PASSWORD);
+        let headers = format!(
+            "accept-version:1.2\nhost:/\nlogin:{user}\npasscode:{password}\nheart-beat:{interval},0\n"
+        );
+        write("CONNECT", &headers, &[], output);
+    }
+
+    fn send(&mut self, command: Command<'_>, output: &mut Vec<u8>) -> bool {
+        match command {
+            Command::Heartbeat => output.push(b'\n'),
+            Command::Publish { number, message, route, body } => {
+                let (key, persistent, length) = (message.key, message.is_persistent, body.len());
+                let mut headers = destination(route)
+                    + &format!(
+                        "{KEY_HEADER}:{key}\n{ID_HEADER}:{key}\npersistent:{persistent}\ncontent-length:{length}\n"
+                    );
+                if message.delay > 0 {
+                    headers += &format!("{DELAY_HEADER}:{}\n", message.delay);
+                }
+                match self.profile.publishing {
+                    Publishing::Plain => {}
+                    Publishing::Confirms => headers += &format!("receipt:{number}\n"),
+                    Publishing::Transactions => {
+                        self.begin(output);
+                        headers += IN_TRANSACTION;
+                    }
+                }
+                write("SEND", &headers, body, output);
+            }
+            Command::Settle { tag, outcome: Outcome::Consumed } => {
+                write("ACK", &format!("id:{tag}\n"), &[], output)
+            }
+            Command::Settle { tag, outcome } => {
+                write("NACK", &format!("id:{tag}\nrequeue:{}\n", outcome == Outcome::Requeued), &[], output);
+            }
+            Command::Consume { consumer, queue, prefetch, acknowledges } => {
+                let mode = if acknowledges { "client-individual" } else { "auto" };
+                let headers = format!("id:{consumer}\nack:{mode}\nprefetch-count:{prefetch}\n{ANSWERED}");
+                write("SUBSCRIBE", &(destination(("", queue)) + &headers), &[], output);
+            }
+            Command::Commit => self.end("COMMIT", output),
+            Command::Rollback => self.end("ABORT", output),
+            Command::RoundTrip => {
+                write("BEGIN", "transaction:empty\n", &[], output);
+                write("ABORT", &["transaction:empty\n", ANSWERED].concat(), &[], output);
+            }
+            Command::Declare(_) | Command::Count(_) | Command::Purge(_) | Command::OpenChannels(_) => {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn receive(&mut self, input: &[u8], _: &mut Vec<u8>, events: &mut Vec<Event>) -> Checked<usize> {
+        if input.first() == Some(&b'\n') {
+            return Ok(1);
+        }
+        let Some(end) = input.windows(2).position(|pair| pair == b"\n\n") else { return Ok(0) };
+        let (head, rest) = (String::from_utf8_lossy(&input[..end]), &input[end + 2..]);
+        let length = match header(&head, "content-length") {
+            Some(length) => Some(length.parse().or_else(|_| malformed(&head))?),
+            None => rest.iter().position(|byte| *byte == 0),
+        };
+        let Some(length) = length.filter(|length| *length < rest.len()) else { return Ok(0) };
+        match event(&head, &rest[..length]).filter(|_| rest[length] == 0) {
+            Some(event) => events.push(event),
+            None => return malformed(&head),
+        }
+        Ok(end + 2 + length + 1)
+    }
+}

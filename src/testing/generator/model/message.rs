@@ -1,0 +1,88 @@
+//! A message, and its entry in each queue.
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    Queue(usize),
+    /// A routing key of `amq.topic`.
+    Topic(String),
+}
+
+/// What a publisher knows about its message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    Unknown,
+    /// It was published without a confirm, and a later request on its channel has succeeded.
+    Unopposed,
+    Confirmed,
+    /// It must not be delivered, for this reason.
+    Void(&'static str),
+}
+
+#[derive(Debug)]
+pub struct Message {
+    /// The connection of its publisher.
+    pub connection: usize,
+    pub address: Address,
+    pub size: u64,
+    pub key: u64,
+    pub is_persistent: bool,
+    pub sent_at: u64,
+    pub delay: u64,
+    pub status: Status,
+    pub entries: Vec<Entry>,
+}
+
+impl Message {
+    pub fn entry(&self, queue: usize) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.queue == queue)
+    }
+
+    pub fn entry_mut(&mut self, queue: usize) -> Option<&mut Entry> {
+        self.entries.iter_mut().find(|entry| entry.queue == queue)
+    }
+}
+
+/// A message in one queue. Its dead letter belongs to the same entry.
+#[derive(Debug)]
+pub struct Entry {
+    pub queue: usize,
+    /// An event that may have removed it, or kept it out.
+    pub excuse: Option<&'static str>,
+    /// Whether a purge has certainly removed it.
+    pub is_purged: bool,
+    pub deliveries: Vec<Delivery>,
+}
+
+impl Entry {
+    pub const PURGED: &str = "purged";
+    pub const REBOUND: &str = "published while a binding changed";
+
+    pub fn new(queue: usize, excuse: Option<&'static str>) -> Entry {
+        Entry { queue, excuse, is_purged: false, deliveries: Vec::new() }
+    }
+
+    /// Whether a consumer has taken it for good.
+    pub fn is_consumed(&self) -> bool {
+        let is_final = |it: &Delivery| {
+            it.outcome == Outcome::Consumed || (it.outcome == Outcome::Rejected && it.is_dead_letter)
+        };
+        self.deliveries.iter().any(is_final)
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Delivery {
+    pub connection: usize,
+    pub at: u64,
+    pub is_flagged: bool,
+    pub is_dead_letter: bool,
+    pub outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Held,
+    Consumed,
+    Requeued,
+    Rejected,
+}

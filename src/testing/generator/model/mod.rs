@@ -1,0 +1,240 @@
+//! What the clients have done and seen. The oracles judge these facts by the manual, and share no logic with the product.
+//!
+//! - `message`: a message, and its entry in each queue.
+//! - `queue`: a queue, with all settings that it may have had.
+//! - `changes`: the effects of an operator's actions.
+
+mod changes;
+mod message;
+mod queue;
+
+pub use changes::{Answer, Preview};
+pub use message::{Address, Delivery, Entry, Message, Outcome, Status};
+pub use queue::{Certainty, QueueState};
+
+use crate::plan::{Batch, Profile, Protocol, Publishing, Role, Settling, User};
+
+/// What the model allows for delays in the network and in timers, in milliseconds.
+pub const TOLERANCE: u64 = 1_000;
+
+#[derive(Debug)]
+pub struct Connection {
+    pub profile: Profile,
+    /// Whether it has ended, or may have ended without its client knowing.
+    pub is_doubtful: bool,
+    pub has_ended: bool,
+    pub is_blocked: bool,
+    pub leaked_channels: u64,
+    pub consumers: Vec<Consumer>,
+    /// The messages that it has published in its open transaction.
+    pub uncommitted: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub struct Consumer {
+    pub queue: usize,
+    pub settling: Settling,
+    /// Whether the broker has accepted it, and has not cancelled it.
+    pub is_active: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Model {
+    pub is_cluster: bool,
+    pub queues: Vec<QueueState>,
+    /// The number of a message is its position.
+    pub messages: Vec<Message>,
+    pub connections: Vec<Connection>,
+    /// Whether the revocation for [`User::Contractor`] has been answered. `None` until it is requested.
+    pub revocation: Option<bool>,
+    /// The number of messages that were sent before the revocation was answered.
+    pub sent_before_revocation: usize,
+    /// The node whose connections may end, until its fault does.
+    pub doubted_node: Option<usize>,
+    /// Whether a single broker has crashed.
+    pub has_crashed: bool,
+    /// Whether a node of the cluster has had a fault.
+    pub has_failed_over: bool,
+    /// Whether the clock of a node has been wrong.
+    pub has_wrong_clock: bool,
+}
+
+impl Model {
+    pub fn connect(&mut self, profile: Profile) -> usize {
+        // A stored session delivers without being asked.
+        let consumer = |queue| Consumer { queue, settling: Settling::Acknowledge, is_active: false };
+        self.connections.push(Connection {
+            profile,
+            is_doubtful: self.doubted_node == Some(profile.node),
+            has_ended: false,
+            is_blocked: false,
+            leaked_channels: 0,
+            consumers: profile.session.map(consumer).into_iter().collect(),
+            uncommitted: Vec::new(),
+        });
+        self.connections.len() - 1
+    }
+
+    /// Whether no process has crashed, and no leader has had a reason to change.
+    pub fn is_undisturbed(&self) -> bool {
+        !self.has_crashed && !self.has_failed_over
+    }
+
+    /// Whether the user certainly has no permissions.
+    pub fn is_revoked(&self, user: User) -> bool {
+        user == User::Contractor && self.revocation == Some(true)
+    }
+
+    /// The queue to which the messages of this one were published.
+    pub fn source(&self, queue: usize) -> usize {
+        if let Role::DeadLetters { source } = self.queues[queue].queue.role { source } else { queue }
+    }
+
+    pub fn dead_letter_queue(&self, source: usize) -> Option<usize> {
+        self.queues.iter().position(|it| it.queue.role == Role::DeadLetters { source })
+    }
+
+    /// The exchange and the routing key of an address.
+    pub fn route<'a>(&'a self, address: &'a Address) -> (&'static str, &'a str) {
+        match address {
+            Address::Queue(queue) => ("", &self.queues[*queue].queue.name),
+            Address::Topic(key) => ("amq.topic", key),
+        }
+    }
+
+    /// Adds the next message of a batch, and returns its number.
+    pub fn publish(&mut self, connection: usize, batch: &Batch, address: Address, now: u64) -> usize {
+        let (number, Profile { user, protocol, publishing, .. }) =
+            (self.messages.len(), self.connections[connection].profile);
+        let is_forbidden = user == User::Reader || self.is_revoked(user);
+        let entries = self.queues.iter().enumerate().filter_map(|(queue, state)| {
+            let is_routed = match &address {
+                Address::Queue(target) if *target == queue => Certainty::Yes,
+                Address::Topic(key) if state.matches(key) => state.is_bound,
+                _ => Certainty::No,
+            };
+            let excuse = (is_routed == Certainty::Maybe).then_some(Entry::REBOUND);
+            (is_routed != Certainty::No)
+                .then(|| Entry::new(queue, excuse.or((state.open_purges > 0).then_some(Entry::PURGED))))
+        });
+        let entries = entries.collect();
+        self.messages.push(Message {
+            connection,
+            address,
+            size: batch.size,
+            key: if batch.keys == 0 { 1_000 + number as u64 } else { number as u64 % batch.keys },
+            is_persistent: if protocol == Protocol::Mqtt {
+                publishing == Publishing::Confirms
+            } else {
+                batch.is_persistent
+            },
+            sent_at: now,
+            delay: batch.delay,
+            status: if is_forbidden {
+                Status::Void("its publisher had no permission")
+            } else {
+                Status::Unknown
+            },
+            entries,
+        });
+        number
+    }
+
+    /// The messages that were routed to a queue, with their numbers.
+    pub fn entries(&self, queue: usize) -> impl Iterator<Item = (usize, &Message, &Entry)> {
+        let all = self.messages.iter().enumerate();
+        all.filter_map(move |(number, message)| Some((number, message, message.entry(queue)?)))
+    }
+
+    /// Notes that the entries for which `applies` holds may be gone. It gets a message with its number, and a queue.
+    fn excuse(&mut self, reason: &'static str, applies: impl Fn(usize, &Message, usize) -> bool) {
+        for (number, message) in self.messages.iter_mut().enumerate() {
+            for at in 0..message.entries.len() {
+                if applies(number, message, message.entries[at].queue) {
+                    message.entries[at].excuse.get_or_insert(reason);
+                }
+            }
+        }
+    }
+
+    /// Notes that a purge may remove any message of the queue, until [`Model::end_purge`].
+    pub fn begin_purge(&mut self, queue: usize) {
+        let source = self.source(queue);
+        self.queues[source].open_purges += 1;
+        self.excuse(Entry::PURGED, |_, _, queue| queue == source);
+    }
+
+    /// The messages that a purge removes, if the queue has no consumers and no dead letters.
+    pub fn ready(&self, queue: usize) -> Vec<usize> {
+        let is_ready = |it: &Message| it.status == Status::Confirmed && it.delay == 0;
+        self.entries(queue).filter(|(_, message, _)| is_ready(message)).map(|(number, ..)| number).collect()
+    }
+
+    /// `ready` is what [`Model::ready`] has returned before the purge.
+    pub fn end_purge(&mut self, queue: usize, ready: &[usize]) {
+        let source = self.source(queue);
+        self.queues[source].open_purges -= 1;
+        self.note_purged(queue, ready);
+    }
+
+    fn note_purged(&mut self, queue: usize, ready: &[usize]) {
+        if self.all_consumers(queue).next().is_none() && self.dead_letter_queue(queue).is_none() {
+            for number in ready {
+                self.messages[*number].entry_mut(queue).into_iter().for_each(|it| it.is_purged = true);
+            }
+        }
+    }
+
+    pub fn end_connection(&mut self, number: usize) {
+        let connection = &mut self.connections[number];
+        (connection.is_doubtful, connection.has_ended, connection.is_blocked) = (true, true, false);
+        for message in std::mem::take(&mut connection.uncommitted) {
+            self.messages[message].status = Status::Void("its transaction was never committed");
+        }
+    }
+
+    /// Notes that the connections of a node may end.
+    pub fn doubt_node(&mut self, node: usize) {
+        self.doubted_node = Some(node);
+        self.connections.iter_mut().filter(|it| it.profile.node == node).for_each(|it| it.is_doubtful = true);
+    }
+
+    /// Notes that a single broker has lost what was only in its memory.
+    pub fn crash(&mut self) {
+        self.has_crashed = true;
+        // The queues for dead letters are classic ones.
+        let stores_all = |queue: usize| {
+            self.queues[queue].had("x-queue-type", "quorum") && self.dead_letter_queue(queue).is_none()
+        };
+        let stores_all: Vec<_> = (0..self.queues.len()).map(stores_all).collect();
+        self.excuse("transient", |_, message, queue| !message.is_persistent && !stores_all[queue]);
+        self.excuse("not confirmed before a crash", |_, message, _| message.status != Status::Confirmed);
+    }
+
+    /// The consumers that a queue may ever have had, with their connections.
+    pub fn all_consumers(&self, queue: usize) -> impl Iterator<Item = (usize, &Consumer)> {
+        let all = self.connections.iter().enumerate();
+        let all =
+            all.flat_map(|(number, connection)| connection.consumers.iter().map(move |it| (number, it)));
+        all.filter(move |(_, consumer)| consumer.queue == queue)
+    }
+
+    /// The consumers of a queue that are certainly there, with their connections.
+    pub fn consumers(&self, queue: usize) -> impl Iterator<Item = (usize, &Consumer)> {
+        self.all_consumers(queue)
+            .filter(|(number, it)| it.is_active && !self.connections[*number].is_doubtful)
+    }
+
+    /// Lets unused queues expire.
+    pub fn pass_time(&mut self, now: u64) {
+        for number in 0..self.queues.len() {
+            let Some(expires) = self.queues[number].least("x-expires") else { continue };
+            // The broker ends a consumer for a timeout before its client knows.
+            if self.consumers(number).next().is_some() && !self.queues[number].may_time_out() {
+                self.queues[number].last_used = now;
+            }
+            let state = &mut self.queues[number];
+            state.may_be_gone |= now - state.last_used + TOLERANCE >= expires;
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! A queue, with all settings that it may have had. The model does not decide which of them applied to a message.
+
+use crate::plan::{Queue, Settings};
+use serde_json::Value;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Certainty {
+    No,
+    Maybe,
+    Yes,
+}
+
+/// The most messages that a confirmed change of settings may remove, by its preview.
+#[derive(Clone, Copy, Debug)]
+pub struct Promise {
+    pub losses: u64,
+    /// The number of messages that had been published before the change.
+    pub messages: usize,
+}
+
+#[derive(Debug)]
+pub struct QueueState {
+    pub queue: Queue,
+    pub is_declared: bool,
+    /// Whether it may have been deleted, or has been unused for long enough to expire.
+    pub may_be_gone: bool,
+    /// Whether an operator waits for the answer to an action on it.
+    pub is_changing: bool,
+    pub is_bound: Certainty,
+    /// The first message whose dead letter certainly has a route.
+    pub routed_since: Option<usize>,
+    /// The first message that was published after the queue was paused.
+    pub paused_since: Option<usize>,
+    /// How often its dead letters were sent back.
+    pub retries: usize,
+    pub promise: Option<Promise>,
+    /// Whether a node of one of its consumers has stood still briefly.
+    pub had_paused_consumer: bool,
+    /// Whether its arguments and its policy certainly name a dead-letter exchange.
+    pub(super) routes: [bool; 2],
+    pub(super) last_used: u64,
+    /// The purges that the broker may still carry out.
+    pub(super) open_purges: u32,
+    history: Vec<(String, Value)>,
+}
+
+impl QueueState {
+    pub fn new(queue: Queue, now: u64) -> QueueState {
+        let has_route = queue.arguments.contains_key("x-dead-letter-exchange");
+        QueueState {
+            is_declared: false,
+            may_be_gone: false,
+            is_changing: false,
+            is_bound: Certainty::No,
+            routed_since: has_route.then_some(0),
+            paused_since: None,
+            retries: 0,
+            promise: None,
+            had_paused_consumer: false,
+            routes: [has_route, false],
+            last_used: now,
+            open_purges: 0,
+            history: queue.arguments.clone().into_iter().collect(),
+            queue,
+        }
+    }
+
+    pub(super) fn add_settings(&mut self, settings: &Settings) {
+        self.history.extend(settings.clone());
+    }
+
+    fn values(&self, name: &'static str) -> impl Iterator<Item = &Value> {
+        self.history.iter().filter(move |(key, _)| key == name).map(|(_, value)| value)
+    }
+
+    pub fn has(&self, name: &'static str) -> bool {
+        self.values(name).any(|value| !value.is_null())
+    }
+
+    pub fn had(&self, name: &'static str, word: &str) -> bool {
+        self.values(name).any(|value| value == word)
+    }
+
+    /// The lowest value of a setting. A negative one is no limit.
+    pub fn least(&self, name: &'static str) -> Option<u64> {
+        self.values(name).filter_map(Value::as_u64).min()
+    }
+
+    pub fn may_drop_head(&self) -> bool {
+        !self.queue.arguments.contains_key("x-overflow")
+            || self.values("x-overflow").any(|value| value.is_null() || value == "drop-head")
+    }
+
+    pub fn may_reject(&self) -> bool {
+        self.had("x-overflow", "reject-publish") || self.dead_letters_refusals()
+    }
+
+    pub fn dead_letters_refusals(&self) -> bool {
+        self.had("x-overflow", "reject-publish-dlx")
+    }
+
+    pub fn may_time_out(&self) -> bool {
+        self.values("x-consumer-timeout").any(|value| value.as_u64() > Some(0))
+    }
+
+    /// Whether its pattern matches a routing key.
+    pub fn matches(&self, key: &str) -> bool {
+        let words = |text| str::split(text, '.').collect::<Vec<_>>();
+        self.queue.pattern.as_deref().is_some_and(|pattern| matches(&words(pattern), &words(key)))
+    }
+}
+
+fn matches(pattern: &[&str], key: &[&str]) -> bool {
+    match (pattern, key) {
+        ([], _) => key.is_empty(),
+        (["#", rest @ ..], _) => (0..=key.len()).any(|skipped| matches(rest, &key[skipped..])),
+        ([word, pattern @ ..], [first, key @ ..]) => (*word == "*" || word == first) && matches(pattern, key),
+        (_, []) => false,
+    }
+}

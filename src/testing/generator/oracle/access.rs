@@ -1,0 +1,49 @@
+//! Access: each success was permitted, also after a revocation, and nothing that is permitted is forbidden. A publish
+//! without permission is void, which `fate` checks.
+
+use crate::client::Task;
+use crate::model::Model;
+use crate::plan::{Action, Order, Profile, User};
+use crate::report::{Checked, reach, violation};
+
+pub fn check_success(task: &Task, was_revoked: bool) -> Checked {
+    if was_revoked && matches!(task, Task::Consume { .. } | Task::Purge(_)) {
+        return violation("access: a request succeeds after a revocation", format_args!("{task:?}"));
+    }
+    Ok(())
+}
+
+/// The reader has the tag `management`, and may read every queue.
+pub fn check_action(order: &Order, status: u16) -> Checked {
+    let is_permitted = order.user == User::Administrator
+        || matches!(order.action, Action::Purge | Action::Discard | Action::Browse | Action::Get);
+    let detail = format_args!("{status} for {order:?}");
+    match status {
+        200..300 if !is_permitted => violation("access: an action succeeds without a permission", detail),
+        401 | 403 if is_permitted => violation("access: a permitted action is forbidden", detail),
+        500 => violation("progress: an action causes an internal error", detail),
+        _ => Ok(()),
+    }
+}
+
+pub fn check_delivery(model: &Model, user: User, message: usize) -> Checked {
+    if model.is_revoked(user) && message >= model.sent_before_revocation {
+        return violation(
+            "access: a consumer continues after a revocation",
+            format_args!("message {message}"),
+        );
+    }
+    Ok(())
+}
+
+/// Any refusal for lack of resources or of a node is accepted, because the client is told of it.
+pub fn check_refusal(model: &Model, profile: Profile, code: Option<u16>, text: &str) -> Checked {
+    let Profile { protocol, user, .. } = profile;
+    reach(code.map_or(format!("refusal: {protocol:?}"), |code| format!("refusal: {code}")));
+    let is_limited = user == User::Reader || (user == User::Contractor && model.revocation.is_some());
+    match code {
+        Some(403 | 530) if !is_limited => violation("access: a permitted request is forbidden", text),
+        Some(501..=505) => violation("content: the broker rejects a valid frame", text),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,27 @@
+//! Content: a delivery has exactly the body that was published.
+
+use crate::model::Model;
+use crate::report::{Checked, violation};
+
+/// The body of a message: its number, again and again.
+pub fn body(number: usize, size: u64) -> Vec<u8> {
+    let mut body = (number as u64).to_be_bytes().repeat((size as usize).div_ceil(8));
+    body.truncate(size as usize);
+    body
+}
+
+/// The number of the message with this body.
+pub fn identify(model: &Model, received: &[u8]) -> Checked<usize> {
+    let number = received.first_chunk().map(|first| u64::from_be_bytes(*first) as usize);
+    let is_intact =
+        |number: &usize| model.messages.get(*number).is_some_and(|it| body(*number, it.size) == received);
+    number.filter(is_intact).map_or_else(
+        || {
+            violation(
+                "content: a body was never published",
+                format_args!("{number:?}, {} bytes", received.len()),
+            )
+        },
+        Ok,
+    )
+}

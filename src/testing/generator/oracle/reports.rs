@@ -1,0 +1,53 @@
+//! Reports: the broker counts each discard, and a confirmed change removes no more than its preview has announced.
+
+use super::fate::Losses;
+use crate::report::{Checked, reach, record};
+use crate::world::World;
+use serde::Deserialize;
+
+#[derive(Debug, Deserialize)]
+struct Discards {
+    sources: Vec<Source>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Source {
+    name: String,
+    reason: String,
+    messages: u64,
+}
+
+/// `losses` has an item for each queue.
+pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
+    let Discards { sources } = world.get(world.healthy_node(), "/api/discards")?;
+    sources.iter().for_each(|source| reach(format!("discard: {}", source.reason)));
+    let model = &world.model;
+    // The counts are in memory, and messages that return after a crash are not part of a preview.
+    for (queue, losses) in losses.iter().enumerate().filter(|_| model.is_undisturbed()) {
+        let names: Vec<_> = [queue]
+            .into_iter()
+            .chain(model.dead_letter_queue(queue))
+            .map(|it| &model.queues[it].queue.name)
+            .collect();
+        let counted: u64 = sources.iter().filter(|it| names.contains(&&it.name)).map(|it| it.messages).sum();
+        if counted < losses.counted {
+            record(
+                "truth: a discard is not counted",
+                format_args!("{} in queue {queue}, {sources:?}", losses.counted),
+            );
+        }
+        // Later messages can push earlier ones out.
+        let is_last = |messages| model.entries(queue).all(|(number, ..)| number < messages);
+        if let Some(promise) = model.queues[queue].promise.filter(|promise| is_last(promise.messages)) {
+            reach(format!(
+                "preview: {}",
+                if losses.by_limits > 0 { "with losses" } else { "without losses" }
+            ));
+            if losses.by_limits > promise.losses {
+                let detail = format_args!("{} in queue {queue}, {promise:?}", losses.by_limits);
+                record("truth: a change removes more than its preview", detail);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! Truth: what the manual says still works must work, a lasting stop has a finding, and a healthy broker has none.
+
+use crate::client::{Client, Task};
+use crate::model::{Entry, Model, Outcome};
+use crate::plan::{Batch, Fault, MIB, Profile, Role, Settling};
+use crate::report::{Checked, reach, record};
+use crate::world::World;
+use serde::Deserialize;
+
+/// Milliseconds after which a client's wait counts as a lasting stop. This covers the node timeout and an election.
+const LASTING: u64 = 40_000;
+/// Milliseconds within which a hung consumer must have a finding.
+const HUNG_AFTER: u64 = 300_000;
+/// Milliseconds within which a lasting condition has its warning.
+const WARNED_AFTER: u64 = 75_000;
+/// A consumer that holds this many messages is not just working on a long job.
+const HOARD: usize = 100;
+/// While messages take at most this percentage of a volume, compaction can end its alarm.
+const COMPACTABLE_PERCENT: u64 = 60;
+/// More than the journal stores with each message.
+const RECORD_BYTES: u64 = 500;
+
+#[derive(Debug, Deserialize)]
+pub struct Finding {
+    pub code: String,
+    pub severity: String,
+    object: Object,
+}
+
+#[derive(Debug, Deserialize)]
+struct Object {
+    name: String,
+}
+
+impl Finding {
+    pub fn is_critical(&self) -> bool {
+        self.severity == "critical"
+    }
+}
+
+/// The findings that a node without a fault reports.
+pub fn findings(world: &mut World) -> Checked<Vec<Finding>> {
+    let findings: Vec<Finding> = world.get(world.healthy_node(), "/api/findings")?;
+    findings.iter().for_each(|finding| reach(format!("finding: {}", finding.code)));
+    Ok(findings)
+}
+
+pub fn has(findings: &[Finding], code: &str) -> bool {
+    findings.iter().any(|finding| finding.code == code)
+}
+
+/// Judges the state that the steps have left.
+pub fn check_under_faults(world: &mut World) -> Checked {
+    if world.fault.is_some() {
+        check_majority_serves(world)?;
+    }
+    check_stops_are_explained(world)?;
+    check_hung_consumers(world)
+}
+
+/// A drained cluster whose queues could not survive another failure is not healthy.
+pub fn check_redundancy(world: &mut World) -> Checked {
+    if world.forgotten.is_none() || !world.model.queues.iter().any(|it| it.is_declared && !it.may_be_gone) {
+        return Ok(());
+    }
+    world.run_until(WARNED_AFTER, |_| false)?;
+    if findings(world)?.is_empty() {
+        record(
+            "truth: queues with too few replicas have no finding",
+            "a node was forgotten, and not replaced",
+        );
+    }
+    Ok(())
+}
+
+/// With one of three nodes failing, a client of another node gets an answer from every replicated queue.
+fn check_majority_serves(world: &mut World) -> Checked {
+    let queues = (0..world.plan.queues.len()).filter(|it| world.plan.queues[*it].role == Role::Work);
+    let queues: Vec<usize> = queues.collect();
+    let batch = Batch {
+        count: queues.len() as u64,
+        queues,
+        topic: None,
+        size: 5_000,
+        is_persistent: true,
+        delay: 0,
+        keys: 0,
+    };
+    let probe = world.add_client(Profile::administrator(world.healthy_node()), [Task::Publish(batch)]);
+    if world.run_until(LASTING, |world| !world.clients[probe].is_waiting())? {
+        return Ok(());
+    }
+    let findings = findings(world)?;
+    if has(&findings, "memory_alarm") || has(&findings, "disk_alarm") {
+        return Ok(());
+    }
+    let cause = if matches!(world.fault, Some((_, Fault::WrongMtu))) { "a wrong MTU" } else { "a fault" };
+    record(
+        format!("progress: {cause} of one node stops the others"),
+        format_args!("{:?}, {findings:?}", world.fault),
+    );
+    Ok(())
+}
+
+/// The most bytes that the journal may still need.
+fn live_bytes(model: &Model) -> u64 {
+    let is_gone = |entry: &&Entry| {
+        let is_heard = |connection: usize| {
+            !model.connections[connection].is_doubtful && !model.connections[connection].is_blocked
+        };
+        entry.is_purged
+            || entry.deliveries.iter().any(|it| it.outcome == Outcome::Consumed && is_heard(it.connection))
+    };
+    let live = |entries: &[Entry]| entries.iter().filter(|entry| !is_gone(entry)).count() as u64;
+    model.messages.iter().map(|message| live(&message.entries) * (message.size + RECORD_BYTES)).sum()
+}
+
+fn check_stops_are_explained(world: &mut World) -> Checked {
+    let faulty = world.fault.map(|(node, _)| node);
+    let waits = |client: &Client| client.is_waiting() && Some(client.profile.node) != faulty;
+    let has_alarm = has(&findings(world)?, "disk_alarm");
+    if world.run_until(LASTING, |world| !has_alarm && !world.clients.iter().any(waits))? {
+        return Ok(());
+    }
+    let (findings, live) = (findings(world)?, live_bytes(&world.model));
+    if has(&findings, "disk_alarm") && live * 100 <= world.plan.volume_mib * MIB * COMPACTABLE_PERCENT {
+        record(
+            "disk: an alarm lasts although much of the volume is garbage",
+            format_args!("{live} bytes are live"),
+        );
+    }
+    if let Some(client) = world.clients.iter().find(|client| waits(client))
+        && !findings.iter().any(Finding::is_critical)
+        && world.quiet_for() > LASTING / 2
+    {
+        let cause = if matches!(world.fault, Some((_, Fault::WrongMtu))) { " after a wrong MTU" } else { "" };
+        let detail = format_args!("connection {:?}, {findings:?}", client.connection());
+        record(format!("truth: a lasting stop{cause} has no critical finding"), detail);
+    }
+    Ok(())
+}
+
+/// A queue whose messages a consumer hoards.
+fn hoarded_queue(model: &Model) -> Option<usize> {
+    (0..model.queues.len()).filter(|queue| !model.queues[*queue].may_time_out()).find(|queue| {
+        model.consumers(*queue).filter(|(_, it)| it.settling == Settling::Never).any(|(connection, _)| {
+            let held = model
+                .entries(*queue)
+                .filter_map(|(.., entry)| entry.deliveries.last())
+                .filter(|it| !it.is_dead_letter);
+            held.filter(|it| it.connection == connection && it.outcome == Outcome::Held).count() >= HOARD
+        })
+    })
+}
+
+fn check_hung_consumers(world: &mut World) -> Checked {
+    // The oracle would spend most of its time on the heartbeats of a cluster, whose findings use the same code.
+    let Some(queue) = hoarded_queue(&world.model).filter(|_| !world.model.is_cluster) else { return Ok(()) };
+    world.run_until(HUNG_AFTER, |_| false)?;
+    let findings = findings(world)?;
+    let name = &world.plan.queues[queue].name;
+    if hoarded_queue(&world.model) == Some(queue)
+        && !findings.iter().any(|it| it.is_critical() || it.object.name == *name)
+    {
+        record("truth: a hung consumer has no finding", format_args!("queue {name}, {findings:?}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Runs plans in child processes, and reports what they find.
+
+use crate::kept::{Kept, is_known};
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::{coverage, draw, shrink};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::io;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+/// A search with so many seeds must reach all that `coverage.txt` says.
+const LONG_SEARCH: u64 = 20_000;
+
+/// Runs a plan in a child process.
+pub fn run(plan: &Plan, is_traced: bool) -> io::Result<Report> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("--child").args(is_traced.then_some("--trace"));
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    child.stdin.take().map(|input| serde_json::to_writer(input, plan)).transpose()?;
+    let output = child.wait_with_output()?;
+    Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
+        let violation = ("progress: the process hangs or crashes".to_owned(), output.status.to_string());
+        Report { violations: [violation].into(), ..Report::default() }
+    }))
+}
+
+/// Applies `work` to the items on some threads.
+fn for_each<T>(
+    items: impl Iterator<Item = T> + Send,
+    jobs: usize,
+    work: impl Fn(T) -> io::Result<()> + Sync,
+) -> io::Result<()> {
+    let items = Mutex::new(items);
+    std::thread::scope(|scope| {
+        let worker = || std::iter::from_fn(|| items.lock().next()).try_for_each(&work);
+        let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(worker)).collect();
+        threads
+            .into_iter()
+            .try_for_each(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+/// Returns whether each kept plan ends as its file says.
+pub fn check_kept(kept: &[(String, Kept)], jobs: usize) -> io::Result<bool> {
+    let failed = Mutex::new(0);
+    for_each(kept.iter(), jobs, |(file, kept)| {
+        let report = run(&kept.plan, false)?;
+        if !report.violations.keys().eq(&kept.fails_with) {
+            println!("plan {file} fails: expected {:?}, found {:?}", kept.fails_with, report.violations);
+            println!(
+                "If the fault is fixed, empty fails_with. Otherwise: cargo xtask plans --plan {file} --trace"
+            );
+            *failed.lock() += 1;
+        }
+        Ok(())
+    })?;
+    let failed = failed.into_inner();
+    println!("{} kept plans, {failed} failed", kept.len());
+    Ok(failed == 0)
+}
+
+/// What the seeds of a search have found.
+#[derive(Default)]
+struct Results {
+    seeds: u64,
+    failed: u64,
+    /// The number of seeds with each known failure, and one of them.
+    known: BTreeMap<String, (u64, u64)>,
+    /// The number of seeds that have reached each finding, refusal and reason for a discard.
+    reached: BTreeMap<String, u64>,
+}
+
+/// Runs seeds, and returns whether they have found only known failures. With `twice`, both runs must be the same.
+pub fn search(
+    seeds: impl Iterator<Item = u64> + Send,
+    kept: &[(String, Kept)],
+    twice: bool,
+    jobs: usize,
+) -> io::Result<bool> {
+    let results = Mutex::new(Results::default());
+    for_each(seeds, jobs, |seed| {
+        let plan = draw::plan(seed);
+        let mut report = run(&plan, false)?;
+        if twice && run(&plan, false)? != report {
+            report.violations.insert("the second run differs".to_owned(), String::new());
+        }
+        let mut results = results.lock();
+        results.seeds += 1;
+        for (condition, detail) in report.violations {
+            if is_known(kept, &condition) {
+                results.known.entry(condition).or_insert((0, seed)).0 += 1;
+            } else {
+                println!(
+                    "seed {seed} fails: {condition}: {detail}\n  cargo xtask plans --seed {seed} --trace"
+                );
+                results.failed += 1;
+            }
+        }
+        report.reached.into_iter().for_each(|what| *results.reached.entry(what).or_default() += 1);
+        if results.seeds.is_multiple_of(200) {
+            eprintln!("{} seeds so far", results.seeds);
+        }
+        Ok(())
+    })?;
+    let Results { seeds, failed, known, reached } = results.into_inner();
+    reached.iter().for_each(|(what, count)| println!("{count:7} reached {what}"));
+    known
+        .iter()
+        .for_each(|(condition, (count, seed))| println!("{count:7} known, as in seed {seed}: {condition}"));
+    let missed: Vec<_> = coverage::missed(&reached).filter(|_| seeds >= LONG_SEARCH).collect();
+    missed.iter().for_each(|item| println!("the search fails: no seed has reached {item}"));
+    println!("{seeds} seeds, {failed} failed");
+    Ok(failed == 0 && missed.is_empty())
+}
+
+/// Shrinks a plan that violates this condition, and writes it to a file.
+pub fn save_shrunken(plan: Plan, condition: &str, file: &Path) -> Result<(), Box<dyn Error>> {
+    let plan = shrink::shrink(plan, |plan| {
+        let fails = run(plan, false).is_ok_and(|report| report.violations.contains_key(condition));
+        if fails {
+            eprintln!("{} steps still fail", plan.steps.len());
+        }
+        fails
+    });
+    let fails_with = run(&plan, false)?.violations.into_keys().collect();
+    Ok(std::fs::write(file, Kept { fault: String::new(), fails_with, plan }.to_text()?)?)
+}

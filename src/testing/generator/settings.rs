@@ -1,0 +1,144 @@
+//! Draws queue arguments and policy keys from the product's table of settings.
+
+use crate::draw::pick;
+use crate::plan::{MIB, Settings};
+use fairlead_journal::backend::simulated::Random;
+use fairlead_kernel::settings::{SETTINGS, Setting, Unit, Values};
+use serde_json::{Value, json};
+
+/// The header that every message has, for the settings that name one.
+pub const KEY_HEADER: &str = "key";
+pub const DEAD_LETTER_KEY: &str = "dead";
+
+/// The settings whose effect on the fate of a message the model knows. Many of them have none.
+const MODELLED: &[&str] = &[
+    "x-queue-type",
+    "x-max-length",
+    "x-max-length-bytes",
+    "x-overflow",
+    "x-message-ttl",
+    "x-expires",
+    "x-max-age",
+    "x-stream-max-segment-size-bytes",
+    "x-dead-letter-exchange",
+    "x-dead-letter-routing-key",
+    "x-dead-letter-strategy",
+    "x-delivery-limit",
+    "x-delivery-limit-counts",
+    "x-consumer-timeout",
+    "x-consumer-timeout-action",
+    "x-requeue-position",
+    "x-discards",
+    "x-message-age-warning",
+    "x-max-delayed",
+    "x-delayed-retry-min",
+    "x-delayed-retry-max",
+    "x-delayed-retry-multiplier",
+    "x-delayed-retry-jitter",
+    "x-delayed-retry-type",
+    "x-max-delivery-rate",
+    "x-max-delivery-burst",
+    "x-max-unacked",
+    "x-max-unacked-per-key",
+    "x-deduplication-window",
+    "x-message-deduplication",
+    "x-deduplication-scope",
+    "x-cache-ttl",
+    "x-cache-size",
+    "x-deduplication-header",
+    "x-max-deduplication-ids",
+    "x-max-priority",
+    "x-last-value-key",
+    "x-group-key",
+    "x-fair-key",
+    "x-max-fair-keys",
+    "x-single-active-consumer",
+    "x-queue-mode",
+];
+
+/// Settings that a declaration accepts, or that have an effect, only together with another one.
+const PREREQUISITES: &[(&str, &str)] = &[
+    ("x-dead-letter-", "x-dead-letter-exchange"),
+    ("x-delayed-retry-", "x-delayed-retry-min"),
+    ("x-consumer-timeout-", "x-consumer-timeout"),
+    ("x-delivery-limit-", "x-delivery-limit"),
+    ("x-max-delivery-", "x-max-delivery-rate"),
+    ("x-max-unacked-per-key", "x-fair-key"),
+    ("x-max-fair-keys", "x-fair-key"),
+    ("x-overflow", "x-max-length"),
+    ("x-cache-", "x-message-deduplication"),
+];
+
+/// The settings that plans may use.
+pub fn modelled() -> Vec<&'static Setting> {
+    SETTINGS.iter().filter(|setting| MODELLED.contains(&setting.name)).collect()
+}
+
+/// The exchange for the dead letters of a queue.
+pub fn dead_letter_exchange(queue: usize) -> String {
+    format!("dead-letters.{queue}")
+}
+
+/// The settings, and those that they need.
+pub fn with_prerequisites(settings: &[&'static Setting]) -> Vec<&'static Setting> {
+    let needed =
+        PREREQUISITES.iter().filter(|(prefix, _)| settings.iter().any(|it| it.name.starts_with(prefix)));
+    needed.filter_map(|(_, name)| Setting::of_argument(name)).chain(settings.iter().copied()).collect()
+}
+
+/// Values for about two thirds of the enabled settings that `is_allowed` selects.
+pub fn draw(
+    enabled: &[&'static Setting],
+    queue: usize,
+    is_allowed: fn(&Setting) -> bool,
+    random: &mut Random,
+) -> Settings {
+    let used: Vec<_> = enabled.iter().copied().filter(|_| !random.one_in(3)).collect();
+    let used = with_prerequisites(&used).into_iter().filter(|setting| is_allowed(setting));
+    used.map(|setting| (setting.name.to_owned(), draw_value(setting, queue, random))).collect()
+}
+
+/// A value at one of the setting's limits, or one that matters within a plan.
+fn draw_value(setting: &Setting, queue: usize, random: &mut Random) -> Value {
+    match setting.values {
+        _ if setting.name == "x-dead-letter-exchange" => json!(dead_letter_exchange(queue)),
+        _ if setting.name == "x-dead-letter-routing-key" => json!(DEAD_LETTER_KEY),
+        Values::Number(least, most, unit) => {
+            let usual = match unit {
+                Unit::Milliseconds if setting.name == "x-message-ttl" => [20, 5_000, 5_000, 86_400_000],
+                Unit::Milliseconds if setting.name == "x-expires" => [4_000, 4_000, 5_000, 60_000],
+                Unit::Milliseconds => [5_000, 5_000, 60_000, 86_400_000],
+                Unit::Bytes => [1_000, 100_000, MIB, 20 * MIB],
+                Unit::Messages | Unit::Other(_) => [1, 3, 10, 200],
+            };
+            let value = pick(random, &usual).cast_signed().clamp(least, most);
+            json!(pick(random, &[least, most, value, value, value, value]))
+        }
+        Values::Rate => json!(100),
+        Values::Age => json!("1D"),
+        Values::Text | Values::Name | Values::Names => json!(KEY_HEADER),
+        Values::Flag => json!(!random.one_in(4)),
+        // The model has no streams.
+        Values::Word(words) => {
+            json!(pick(random, &words.iter().filter(|word| **word != "stream").collect::<Vec<_>>()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Settings that no plan uses, by what the model lacks for them.
+    const EXEMPT: &[(&str, &[&str])] = &[("queues that consumers cannot empty", &["x-browse-only"])];
+
+    #[test]
+    fn each_setting_is_modelled_or_exempt() {
+        let exempt = EXEMPT.iter().flat_map(|(_, names)| *names);
+        let mut listed: Vec<_> = MODELLED.iter().chain(exempt).copied().collect();
+        let mut rows: Vec<_> = SETTINGS.iter().map(|setting| setting.name).collect();
+        listed.sort_unstable();
+        rows.sort_unstable();
+        assert_eq!(listed, rows, "teach the model a new setting, and add it to MODELLED");
+    }
+}
