@@ -74,6 +74,7 @@ def test_a_bridge_shows_its_backlog_and_its_deletion_needs_a_typed_confirmation(
     api.put("bridges/%2F/copy", **{"from": {"exchange": "amq.topic", "keys": ["#"]}, "to": {"remote": remote, "queue": "target"}})
     wait_for_empty_buffer(api, "bridges/%2F/copy", "amq.topic")
     api.post("bridges/%2F/copy/pause")
+    until(lambda: not any(it["consumers"] for it in api.get("queues")), "the end of the bridge's consumer")
     channel = node.channel()
     for _ in range(250):
         channel.basic_publish("amq.topic", "k", b"")
