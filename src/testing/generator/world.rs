@@ -22,7 +22,7 @@ const CLIENTS: usize = 1_000;
 /// The bytes that the sockets of a connection buffer in each direction.
 const WINDOW: usize = 256 << 10;
 /// Milliseconds that a request over HTTP or a start may take.
-const PATIENCE: u64 = 60_000;
+const TIMEOUT: u64 = 60_000;
 
 pub struct World {
     pub plan: Plan,
@@ -139,7 +139,7 @@ impl World {
             world.quiet_for() > if world.clients.iter().any(Client::is_waiting) { 1_000 } else { 30 }
         };
         self.last_progress = self.now();
-        self.run_until(PATIENCE, is_quiet).map(drop)
+        self.run_until(TIMEOUT, is_quiet).map(drop)
     }
 
     /// Sends an HTTP request. Returns the status and the body, or status 0 without a response.
@@ -150,7 +150,7 @@ impl World {
             "authorization: Basic {login}\r\ncontent-type: application/json\r\ncontent-length: {length}"
         );
         socket.output = format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}").into_bytes();
-        self.run_until(PATIENCE, |_| {
+        self.run_until(TIMEOUT, |_| {
             socket.write();
             socket.read();
             socket.has_ended
@@ -182,7 +182,7 @@ impl World {
     }
 
     pub fn wait_until_ready(&mut self) -> Checked {
-        let (end, forgotten) = (self.now() + PATIENCE, self.forgotten);
+        let (end, forgotten) = (self.now() + TIMEOUT, self.forgotten);
         for node in (0..self.plan.nodes).filter(|node| Some(*node) != forgotten) {
             while let (status, body) = self.http_as(User::Administrator, node, "GET /health/ready", "")?
                 && status != 200

@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A device whose calls allocate for nobody.
+/// A device whose allocations are charged to no process.
 pub struct Uncharged<T>(pub T);
 
 impl Backend for Uncharged<Disk> {

@@ -13,7 +13,7 @@ const ACCOUNTS: usize = 1 << u8::BITS;
 pub struct Account(u8);
 
 impl Account {
-    pub const NOBODY: Account = Account(0);
+    pub const UNCHARGED: Account = Account(0);
 }
 
 /// Appends the owner to each block of the system's allocator, because anybody may free the block.
@@ -69,7 +69,7 @@ impl Counting {
         let owner = self.current.load(Relaxed);
         // SAFETY: the block has this byte.
         unsafe { block.add(size).write(owner) };
-        if owner != Account::NOBODY.0 {
+        if owner != Account::UNCHARGED.0 {
             let (owner, cost) = (usize::from(owner), cost(size));
             self.peak[owner].fetch_max(self.used[owner].fetch_add(cost, Relaxed) + cost, Relaxed);
         }
@@ -77,7 +77,7 @@ impl Counting {
     }
 
     fn subtract(&self, owner: u8, size: usize) {
-        if owner != Account::NOBODY.0 {
+        if owner != Account::UNCHARGED.0 {
             self.used[usize::from(owner)].fetch_sub(cost(size), Relaxed);
         }
     }

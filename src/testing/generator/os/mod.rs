@@ -16,5 +16,5 @@ pub static HEAP: Counting = Counting::new();
 
 /// Does work whose memory belongs to no broker, such as that of a disk or a socket.
 pub fn uncharged<R>(work: impl FnOnce() -> R) -> R {
-    HEAP.charge(Account::NOBODY, work)
+    HEAP.charge(Account::UNCHARGED, work)
 }
