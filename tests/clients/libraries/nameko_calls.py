@@ -16,10 +16,13 @@ class Calls:
 if __name__ == "__main__":
     role, url = sys.argv[1:3]
     if role == "serve":
-        from nameko.cli.main import main
+        # This is what `nameko run` does. The command itself needs pkg_resources, which setuptools has removed.
+        import eventlet
 
-        sys.argv = ["nameko", "run", "--broker", url, "nameko_calls"]
-        main()
+        eventlet.monkey_patch()
+        from nameko.cli.run import run
+
+        run([Calls], {"AMQP_URI": url})
     else:
         from nameko.standalone.rpc import ClusterRpcProxy
 

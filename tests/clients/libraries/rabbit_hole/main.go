@@ -62,7 +62,7 @@ func main() {
 	vhost := must(client.GetVhost("shop"))
 	compare("the virtual host", []string{vhost.Description, vhost.DefaultQueueType}, []string{"orders", "quorum"})
 	compare("the tags", must(client.GetUser("app")).Tags, rabbithole.UserTags{"management"})
-	compare("the hash", must(client.GetUser("certificate")).PasswordHash, "")
+	compare("the hash", *must(client.GetUser("certificate")).PasswordHash, "")
 	found := must(client.GetPermissionsIn("shop", "app"))
 	compare("the permissions", rabbithole.Permissions{Configure: found.Configure, Write: found.Write, Read: found.Read}, permissions)
 	compare("the policy", must(client.GetPolicy("shop", "short")).Definition, definition)
