@@ -9,7 +9,7 @@ use crate::config::{Config, Overrides, Sources};
 use crate::logging::Levels;
 use crate::net::server::Service;
 use fairlead_bridge::Bridges;
-use fairlead_cluster::{Parts, Started, TokioRuntime, Transport};
+use fairlead_cluster::{Node, Parts, Started, TokioRuntime, Transport};
 use fairlead_driver::Pipe;
 use fairlead_engine::{Broker, Clock, Opened, Storage};
 use fairlead_journal::backend::Backend;
@@ -18,6 +18,7 @@ use fairlead_management::{Cluster, Recovery, StartupServer};
 use std::error::Error;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// What a real process gets from its machine.
@@ -44,7 +45,9 @@ pub struct Embedded {
     pub journals: Vec<(Writer, Keeper)>,
     service: Arc<Service>,
     http: Arc<StartupServer>,
-    address: SocketAddr,
+    node: Option<Node>,
+    tasks: Option<Tasks>,
+    drain_time: Duration,
 }
 
 impl Embedded {
@@ -64,12 +67,12 @@ impl Embedded {
         };
         let Opened { broker, writer, keeper, .. } = storage::open_engine(&config, READERS, storage)?;
         let mut journals = vec![(writer, keeper)];
-        let cluster = start_node(&config, &broker, machine, &mut journals)?;
+        let (node, cluster) = start_node(&config, &broker, machine, &mut journals)?.unzip();
         let bridges = Bridges::new(&broker, translate::bridges(&config)?);
         let service = new_service(&config, (&broker, &bridges), None)?;
         management::start(&config, (&broker, &bridges), machine.address.port(), &levels)?;
         bridges.start(config.cluster.as_ref().map_or("", |cluster| &cluster.name), Vec::new());
-        let keys = Keys::read(&config)?;
+        let (keys, drain_time) = (Keys::read(&config)?, config.timeouts.drain);
         let current = CurrentConfig::new(config, keys, None, &overrides, &levels);
         let options = http_options(&current, (&Arc::default(), &service), cluster, machine.address);
         let http = StartupServer::new(false, Recovery::default);
@@ -77,18 +80,33 @@ impl Embedded {
         let options =
             fairlead_management::Options { data_dir: None, thread_cpu_time: Default::default, ..options };
         http.serve_broker(Arc::clone(&broker), options);
-        Tasks::start(&service);
-        Ok(Embedded { broker, journals, service, http, address: machine.address })
+        let tasks = Some(Tasks::start(&service));
+        Ok(Embedded { broker, journals, service, http, node, tasks, drain_time })
+    }
+
+    /// Stops as after SIGTERM. The owner must accept no further clients, and close the storage when this has finished.
+    pub fn stop(&mut self) -> impl Future<Output = ()> + use<> {
+        let (service, node, tasks, drain_time) =
+            (Arc::clone(&self.service), self.node.take(), self.tasks.take(), self.drain_time);
+        async move {
+            if let Some(tasks) = tasks {
+                tasks.stop(&service, drain_time, std::future::pending::<()>()).await;
+            }
+            if let Some((node, engine)) = node.zip(service.broker.node()) {
+                node.stop().await;
+                engine.end_run();
+            }
+        }
     }
 
     /// Serves a client of the AMQP port on the current runtime.
-    pub fn accept(&self, pipe: Box<dyn Pipe>, peer: SocketAddr) {
-        tokio::spawn(Arc::clone(&self.service).serve_pipe(pipe, peer, self.address));
+    pub fn accept(&self, pipe: Box<dyn Pipe>, peer: SocketAddr, local: SocketAddr) {
+        tokio::spawn(Arc::clone(&self.service).serve_pipe(pipe, peer, local));
     }
 
     /// Serves a client of the HTTP port on the current runtime.
-    pub fn accept_http(&self, pipe: Box<dyn Pipe>, peer: SocketAddr) {
-        tokio::spawn(fairlead_management::serve_stream(pipe, Arc::clone(&self.http), peer, self.address));
+    pub fn accept_http(&self, pipe: Box<dyn Pipe>, peer: SocketAddr, local: SocketAddr) {
+        tokio::spawn(fairlead_management::serve_stream(pipe, Arc::clone(&self.http), peer, local));
     }
 }
 
@@ -98,7 +116,7 @@ fn start_node(
     broker: &Arc<Broker>,
     machine: &Machine,
     journals: &mut Vec<(Writer, Keeper)>,
-) -> Result<Option<Arc<Cluster>>, StartError> {
+) -> Result<Option<(Node, Arc<Cluster>)>, StartError> {
     let (Some(settings), Some(engine)) = (&config.cluster, broker.node()) else { return Ok(None) };
     let parts = Parts {
         runtime: Arc::new(TokioRuntime::new(Handle::current())),
@@ -110,7 +128,8 @@ fn start_node(
     let options = node::options(settings, Credentials::read(settings)?.secrets);
     let Started { node, writer, keeper } = fairlead_cluster::start(options, parts)?;
     journals.push((writer, keeper));
-    let cluster = Arc::new(Cluster::new(node, Arc::clone(broker), engine.clone(), settings.lists_all_nodes));
+    let cluster =
+        Arc::new(Cluster::new(node.clone(), Arc::clone(broker), engine.clone(), settings.lists_all_nodes));
     cluster.finish_start();
-    Ok(Some(cluster))
+    Ok(Some((node, cluster)))
 }

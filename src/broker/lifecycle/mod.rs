@@ -15,6 +15,7 @@
 //! - `reload`: reads the configuration again.
 //! - `restored`: handles the first startup on restored data.
 //! - `service_manager`: notifies systemd of the broker's state.
+//! - `shutdown`: ends the connections and the background tasks.
 //! - `signals`: waits for signals.
 //! - `storage`: opens the journal and runs its threads.
 //! - `time_slice`: lets the journal's writer run as soon as it wakes.
@@ -31,6 +32,7 @@ mod process_memory;
 mod reload;
 mod restored;
 mod service_manager;
+mod shutdown;
 mod signals;
 mod storage;
 mod time_slice;
@@ -56,6 +58,7 @@ use keys::Keys;
 use reload::CurrentConfig;
 use rustix::time::{ClockId, clock_gettime};
 use service_manager::Stage;
+use shutdown::Tasks;
 use signals::{SignalAction, Signals};
 use std::fs;
 use std::io;
@@ -67,10 +70,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
-
-/// How often a stopping broker checks whether all clients are gone.
-const DRAIN_STEP: Duration = Duration::from_millis(10);
+use tokio::time::timeout;
 
 /// Why the broker did not start.
 #[derive(Debug, thiserror::Error)]
@@ -310,7 +310,7 @@ async fn serve(
     let life = Arc::new(Life::default());
     startup.serve_broker(Arc::clone(broker), http_options(&current, (&life, &service), cluster, address));
     let _more_listeners = management::listen(config, startup)?;
-    let Tasks { janitor, mqtt_owner } = Tasks::start(&service);
+    let tasks = Tasks::start(&service);
     service_manager::notify(Stage::Ready);
     tracing::info!("Broker running");
     if let Some(translation) = &current.overrides.rabbitmq {
@@ -326,37 +326,11 @@ async fn serve(
     service_manager::notify(Stage::Stopping);
     broker.node().inspect(|node| node.advertise(Vec::new()));
     let timeouts = &current.config().timeouts;
-    leave(&life, timeouts.leave, &mut signals).await;
+    shutdown::leave(&life, timeouts.leave, &mut signals).await;
     drop(accepting);
-    bridges.stop().await;
-    drain(broker, timeouts.drain, &mut signals).await;
-    // It has published the wills of the drained connections, and must leave the inbox to the next leader.
-    mqtt_owner.abort();
-    let _ = mqtt_owner.await;
-    hand_over_groups(broker).await;
-    service.sessions.close();
-    janitor.abort();
+    tasks.stop(&service, timeouts.drain, signals.stop()).await;
     agent.abort();
-    // The task may still be running. It has to finish its current work before the journal is closed.
-    let _ = janitor.await;
     Ok(())
-}
-
-/// The engine's background tasks, as far as a stopping broker has to end them.
-struct Tasks {
-    janitor: JoinHandle<()>,
-    mqtt_owner: JoinHandle<()>,
-}
-
-impl Tasks {
-    fn start(service: &Service) -> Tasks {
-        let janitor = tokio::spawn(Arc::clone(&service.broker).run_janitor());
-        let mqtt_owner =
-            tokio::spawn(fairlead_mqtt_owner::Service::new(Arc::clone(&service.mqtt_commands)).run());
-        // This task ends with the runtime, because closing connections still wait for syncs.
-        tokio::spawn(Arc::clone(&service.broker).run_group_commit());
-        Tasks { janitor, mqtt_owner }
-    }
 }
 
 fn make_data_folder(folder: &Path) -> Result<(), StartError> {
@@ -536,66 +510,5 @@ fn http_options(
         sign_on: Some(Arc::<Keys>::clone(&current.keys)),
         is_drop_in: current.config().is_drop_in,
         trust: current.trust(),
-    }
-}
-
-/// Keeps serving for `time` while health probes say that the broker is not ready, so that clients are sent
-/// elsewhere before they would be refused. A second request to stop ends this early.
-async fn leave(life: &Life, time: Duration, signals: &mut Signals) {
-    if time.is_zero() {
-        return;
-    }
-    tracing::info!(
-        seconds = time.as_secs_f64(),
-        "shutdown delay started: reporting not ready, but still serving clients"
-    );
-    life.leave();
-    let end = Instant::now() + time;
-    while let Ok(action) = timeout_at(end, signals.next()).await {
-        if action == SignalAction::Stop {
-            tracing::warn!("second stop signal received; skipping the shutdown delay");
-            return;
-        }
-    }
-}
-
-/// Closes all connections. Waits until they are gone, `time` is over, or the process is told to stop once
-/// more.
-async fn drain(broker: &Broker, time: Duration, signals: &mut Signals) {
-    tracing::info!(connections = broker.connection_count(), "draining");
-    broker.drain();
-    let end = Instant::now() + time;
-    while broker.connection_count() > 0 {
-        tokio::select! {
-            () = sleep(DRAIN_STEP) => {}
-            () = sleep_until(end) => {
-                tracing::warn!(connections = broker.connection_count(), "connection drain timed out");
-                return;
-            }
-            action = signals.next() => if action == SignalAction::Stop {
-                tracing::warn!(
-                    connections = broker.connection_count(),
-                    "second stop signal received; skipping connection drain"
-                );
-                return;
-            }
-        }
-    }
-}
-
-/// Hands the replicated queues that this node leads to other nodes, so that their clients hardly notice the
-/// shutdown.
-async fn hand_over_groups(broker: &Broker) {
-    const WITHIN: Duration = Duration::from_secs(3);
-    let Some(engine) = broker.node() else { return };
-    engine.leave_groups();
-    let end = Instant::now() + WITHIN;
-    while !engine.has_left_groups() {
-        if Instant::now() >= end {
-            return tracing::warn!(
-                "the handover of replicated queues timed out; their groups elect new leaders"
-            );
-        }
-        sleep(DRAIN_STEP).await;
     }
 }
