@@ -11,12 +11,8 @@ pub enum Scenario {
     Broker,
     /// A cluster.
     Cluster,
-    /// A cluster with MQTT and STOMP clients.
-    Devices,
     /// A cluster with damaged records on every replica.
     Damage,
-    /// A broker with streams and a delayed exchange.
-    Streams,
 }
 
 impl Scenario {
@@ -25,9 +21,7 @@ impl Scenario {
         match self {
             Scenario::Broker => None,
             Scenario::Cluster => Some("--cluster"),
-            Scenario::Devices => Some("--devices"),
             Scenario::Damage => Some("--damage"),
-            Scenario::Streams => Some("--streams"),
         }
     }
 
@@ -36,9 +30,7 @@ impl Scenario {
         let (extended, long) = match self {
             Scenario::Broker => (200, 10_000),
             Scenario::Cluster => (8, 2_000),
-            Scenario::Devices => (0, 1_000),
             Scenario::Damage => (0, 300),
-            Scenario::Streams => (0, 5_000),
         };
         let all = if tier == Tier::Long { extended..long } else { 0..extended };
         let Some(part) = part else { return all };
@@ -56,13 +48,9 @@ mod tests {
 
     #[test]
     fn the_jobs_of_a_suite_run_each_seed_once() {
-        for (suite, count) in [
-            ("simulation", 10_000),
-            ("cluster_simulation", 2_000),
-            ("device_simulation", 1_000),
-            ("damage_simulation", 300),
-            ("stream_simulation", 5_000),
-        ] {
+        for (suite, count) in
+            [("simulation", 10_000), ("cluster_simulation", 2_000), ("damage_simulation", 300)]
+        {
             let mut next = 0;
             for job in (Selection { tier: Tier::Long, skip_core: false, names: &[suite.into()] }).jobs(ALL) {
                 let Runner::Simulation(scenario) = job.suite.runner else { panic!("{job}") };

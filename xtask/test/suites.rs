@@ -125,7 +125,7 @@ pub static ALL: &[Suite] = &[
     QPID_PYTHON,
     pytest("console", "console", &[(Extended, &[Python, QpidPython, Browser]), (Long, &[Keycloak])])
         .in_parts(3),
-    pytest("differential", "protocols/differential", &[(Long, &[Python, Proton, RabbitMq])]),
+    pytest("differential", "protocols/differential", &[(Long, &[TestBuild, Python, Proton, RabbitMq])]),
     pytest(
         "security",
         "operations/security",
@@ -283,11 +283,7 @@ pub static ALL: &[Suite] = &[
     )
     .load(Load::Machine),
     Suite::new("cluster_simulation", Runner::Simulation(Scenario::Cluster), SIMULATION).load(Load::Compute),
-    Suite::new("device_simulation", Runner::Simulation(Scenario::Devices), LONG_SIMULATION)
-        .load(Load::Compute),
     Suite::new("damage_simulation", Runner::Simulation(Scenario::Damage), LONG_SIMULATION)
-        .load(Load::Compute),
-    Suite::new("stream_simulation", Runner::Simulation(Scenario::Streams), LONG_SIMULATION)
         .load(Load::Compute),
     Suite::new("generator", Runner::Generator, &[(Extended, &[TestBuild])]).load(Load::Compute),
     Suite::new("fuzz", Runner::Fuzz, &[(Long, &[Fuzzer])]).load(Load::Compute),

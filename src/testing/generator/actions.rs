@@ -1,16 +1,16 @@
 //! An operator's actions, as requests of the HTTP API.
 
-use crate::model::{Answer, Preview};
+use crate::draw::settings::{DEAD_LETTER_KEY, dead_letter_exchange};
+use crate::model::{Answer, Preview, status_topic};
 use crate::oracle::access;
 use crate::plan::{Action, Order, Plan, Queue, Settings, Step, User};
-use crate::report::{Checked, reach};
-use crate::settings::{DEAD_LETTER_KEY, dead_letter_exchange};
+use crate::report::{Checked, reach, record};
 use crate::world::World;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The last dry run, which [`Step::Confirm`] carries out.
+/// The last dry run, which a later step carries out.
 pub struct Previewed {
     order: Order,
     token: String,
@@ -21,6 +21,11 @@ fn escape(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 
+/// The most messages that a change removes for good, by the preview in its response.
+fn losses(response: &Value) -> Option<u64> {
+    ["would_lose", "would_expire"].iter().map(|total| response["preview"][total].as_u64()).sum()
+}
+
 fn policy(queue: &Queue, settings: &Settings) -> Value {
     let keys = settings.iter().map(|(name, value)| (name.trim_start_matches("x-").to_owned(), value.clone()));
     let pattern: String = queue.name.bytes().map(|byte| format!("\\x{byte:02x}")).collect();
@@ -29,33 +34,40 @@ fn policy(queue: &Queue, settings: &Settings) -> Value {
 
 /// The routing keys with which the plan's messages may reach a queue. The dead-letter exchange routes only these, so
 /// that a retry that changes a key loses its message.
-fn routing_keys(plan: &Plan, queue: usize) -> BTreeSet<&str> {
+fn routing_keys(plan: &Plan, queue: usize) -> BTreeSet<String> {
     let name = &*plan.queues[queue].name;
-    let used = plan.steps.iter().filter_map(|step| match step {
-        Step::Publish { batch, .. } => {
-            batch.topic.as_deref().or(batch.queues.contains(&queue).then_some(name))
-        }
-        _ => None,
-    });
+    let used =
+        plan.batches().filter_map(|it| it.topic.as_deref().or(it.queues.contains(&queue).then_some(name)));
     // In a cluster, an oracle publishes too.
-    used.chain([DEAD_LETTER_KEY]).chain((plan.nodes > 1).then_some(name)).collect()
+    let keys = used.chain([DEAD_LETTER_KEY]).chain((plan.nodes > 1).then_some(name)).map(str::to_owned);
+    // A bridge publishes with the name of its target.
+    let has_bridges =
+        plan.steps.iter().any(|it| matches!(it, Step::Administer(Order { action: Action::Bridge, .. })));
+    let keys = keys.chain(plan.queues.iter().filter(|_| has_bridges).map(|it| it.name.clone()));
+    keys.chain(plan.clients.iter().filter(|it| it.has_will).filter_map(|it| it.session).map(status_topic))
+        .collect()
 }
 
 impl World {
     /// Declares the exchange that leads from a queue to the queue for its dead letters.
     pub fn route_dead_letters(&mut self, source: usize, target: usize) -> Checked {
-        let (exchange, target) = (dead_letter_exchange(source), escape(&self.plan.queues[target].name));
+        let (exchange, Queue { name, is_routed_by_headers, .. }) =
+            (dead_letter_exchange(source), &self.plan.queues[target]);
+        let (kind, bindings) = if *is_routed_by_headers {
+            let arguments =
+                json!({"x-match": "all-with-x", "x-last-death-queue": self.plan.queues[source].name});
+            ("headers", vec![json!({"arguments": arguments})])
+        } else {
+            let keys = routing_keys(&self.plan, self.model.source(source));
+            ("direct", keys.iter().map(|key| json!({"routing_key": key})).collect())
+        };
+        let bind = format!("POST /api/bindings/%2F/e/{exchange}/q/{}", escape(name));
         self.demand(
             0,
             &format!("PUT /api/exchanges/%2F/{exchange}"),
-            r#"{"type": "direct", "durable": true}"#,
+            &json!({"type": kind, "durable": true}).to_string(),
         )?;
-        let bodies: Vec<_> = routing_keys(&self.plan, source)
-            .iter()
-            .map(|key| json!({"routing_key": key}).to_string())
-            .collect();
-        let request = format!("POST /api/bindings/%2F/e/{exchange}/q/{target}");
-        bodies.iter().try_for_each(|body| self.demand(0, &request, body).map(drop))
+        bindings.iter().try_for_each(|body| self.demand(0, &bind, &body.to_string()).map(drop))
     }
 
     /// The method with the path, and the body.
@@ -66,6 +78,7 @@ impl World {
         let on_policy = |method, is_operator| {
             format!("{method} /api/{}policies/%2F/{number}", if is_operator { "operator-" } else { "" })
         };
+        let on_bridge = |method, rest| format!("{method} /api/bridges/%2F/{number}{rest}");
         let binding = format!("/api/bindings/%2F/e/amq.topic/q/{name}");
         match action {
             Action::SetPolicy { is_operator, settings } => {
@@ -95,17 +108,30 @@ impl World {
                 on_queue("POST", "/get"),
                 json!({"count": 10, "ackmode": "ack_requeue_true", "encoding": "base64"}),
             ),
+            Action::Bridge => {
+                let source = self.model.source(*number);
+                let (target, when) = match self.model.dead_letter_queue(source) {
+                    Some(target) if source == *number => (target, "always"),
+                    _ => (source, "once"),
+                };
+                let (from, to) =
+                    (json!({"queue": queue.name}), json!({"queue": self.plan.queues[target].name}));
+                (on_bridge("PUT", ""), json!({"from": from, "to": to, "when": when}))
+            }
+            Action::PauseBridge => (on_bridge("POST", "/pause"), none),
+            Action::ResumeBridge => (on_bridge("POST", "/resume"), none),
+            Action::DeleteBridge => (on_bridge("DELETE", ""), none),
             Action::CloseConnections => {
                 (format!("DELETE /api/connections/username/{}", User::Administrator.name()), none)
             }
         }
     }
 
-    fn send(&mut self, order: &Order, query: &str) -> Checked<(Answer, String)> {
+    fn send(&mut self, order: &Order, query: &str) -> Checked<(Answer, Vec<u8>)> {
         let (request, body) = self.request(order);
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (status, body) = self.http_as(order.user, order.node, &format!("{request}{query}"), &body)?;
-        access::check_action(order, status)?;
+        access::check_action(&self.model, order, status)?;
         let answer = match status {
             200..300 => Answer::Done,
             400..500 => Answer::Refused,
@@ -118,8 +144,13 @@ impl World {
 
     fn carry_out(&mut self, order: &Order, query: &str, preview: Option<Preview>) -> Checked<Answer> {
         let change = self.model.begin_change(order.queue, &order.action, preview);
-        let (answer, _) = self.send(order, query)?;
-        self.model.end_change(change, answer);
+        let (answer, body) = self.send(order, query)?;
+        let losses = losses(&serde_json::from_slice(&body).unwrap_or_default());
+        if answer == Answer::Done && order.action.changes_settings() && losses.is_none() && !self.is_rabbitmq
+        {
+            record("truth: a change does not report its effects", format_args!("{order:?}"));
+        }
+        self.model.end_change(change, answer, losses);
         Ok(answer)
     }
 
@@ -128,10 +159,8 @@ impl World {
     }
 
     pub fn preview(&mut self, order: Order) -> Checked {
-        let body: Value = serde_json::from_str(&self.send(&order, "?dry_run=true")?.1).unwrap_or_default();
-        let losses =
-            ["would_lose", "would_expire"].iter().filter_map(|it| body["preview"][it].as_u64()).sum();
-        let preview = Preview { losses, messages: self.model.messages.len() };
+        let body: Value = serde_json::from_slice(&self.send(&order, "?dry_run=true")?.1).unwrap_or_default();
+        let preview = Preview { losses: losses(&body).unwrap_or(0), messages: self.model.messages.len() };
         self.previewed = body["preview"]["confirm"].as_str().map(|token| Previewed {
             order,
             token: escape(token),

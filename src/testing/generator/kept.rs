@@ -1,4 +1,4 @@
-//! The plans in `known`. Each is a known failure, or guards the fix of one.
+//! The plans in `known`. Each is a known failure, guards the fix of one, or shows that a planted bug is found.
 
 use crate::plan::Plan;
 use serde::{Deserialize, Serialize};
@@ -42,9 +42,9 @@ impl Kept {
     }
 }
 
-/// Whether a kept plan fails with this condition.
+/// Whether a kept plan without a planted bug fails with this condition.
 pub fn is_known(kept: &[(String, Kept)], condition: &str) -> bool {
-    kept.iter().any(|(_, kept)| kept.fails_with.contains(condition))
+    kept.iter().any(|(_, kept)| kept.plan.bug.is_none() && kept.fails_with.contains(condition))
 }
 
 /// All files of the directory, by their names.

@@ -1,9 +1,12 @@
 //! A run as data. Any subset of the steps is a valid plan too, which makes shrinking simple.
 
+use crate::bug::Bug;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 pub const MIB: u64 = 1 << 20;
+/// The name of the delayed exchange, which leads to `amq.topic`.
+pub const DELAYED_EXCHANGE: &str = "later";
 
 /// Values by the names of queue arguments.
 pub type Settings = BTreeMap<String, serde_json::Value>;
@@ -17,13 +20,24 @@ pub struct Plan {
     pub nodes: usize,
     pub memory_mib: u64,
     pub volume_mib: u64,
+    pub bug: Option<Bug>,
     pub queues: Vec<Queue>,
     pub clients: Vec<Profile>,
     pub steps: Vec<Step>,
 }
 
+impl Plan {
+    pub fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Publish { batch, .. } => Some(batch),
+            Step::Crowd { step, .. } if let Step::Publish { batch, .. } = &**step => Some(batch),
+            _ => None,
+        })
+    }
+}
+
 /// A durable queue that is declared before the first step, unless the broker refuses its arguments.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Queue {
     pub name: String,
     /// The node through which it is declared.
@@ -33,13 +47,25 @@ pub struct Queue {
     pub role: Role,
     /// The key with which it is bound to `amq.topic`.
     pub pattern: Option<String>,
+    /// Whether its MQTT session subscribes with QoS 2.
+    #[serde(default)]
+    pub has_qos_2: bool,
+    /// Whether its dead letters reach it by the name of their last queue instead of their routing keys.
+    #[serde(default)]
+    pub is_routed_by_headers: bool,
+}
+
+impl Queue {
+    pub fn is_stream(&self) -> bool {
+        self.arguments.get("x-queue-type").is_some_and(|kind| kind == "stream")
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Role {
     #[default]
     Work,
-    /// It gets the dead letters of another queue, while that has a dead-letter exchange.
+    /// It gets the dead letters of another queue, while that has a dead-letter exchange, and what its bridge moves.
     DeadLetters { source: usize },
     /// It belongs to a stored MQTT session. Its arguments only tell the model the broker's defaults.
     Session,
@@ -55,6 +81,9 @@ pub struct Profile {
     pub has_heartbeats: bool,
     /// The queue of its stored MQTT session.
     pub session: Option<usize>,
+    /// Whether its MQTT session has a retained status, which its will replaces.
+    #[serde(default)]
+    pub has_will: bool,
 }
 
 impl Profile {
@@ -68,6 +97,7 @@ impl Profile {
             publishing: Publishing::Confirms,
             has_heartbeats: false,
             session: None,
+            has_will: false,
         }
     }
 
@@ -97,6 +127,10 @@ pub enum User {
     Reader,
     /// A stored user that may do everything until [`Step::Revoke`].
     Contractor,
+    /// A configured user that states no permissions.
+    Stranger,
+    /// The administrator, who sends its password without TLS from another machine or through a service mesh.
+    Remote,
 }
 
 impl User {
@@ -105,9 +139,10 @@ impl User {
 
     pub fn name(self) -> &'static str {
         match self {
-            User::Administrator => "admin",
+            User::Administrator | User::Remote => "admin",
             User::Reader => "reader",
             User::Contractor => "contractor",
+            User::Stranger => "stranger",
         }
     }
 }
@@ -117,6 +152,8 @@ pub enum Publishing {
     Plain,
     Confirms,
     Transactions,
+    /// MQTT with QoS 2.
+    ExactlyOnce,
 }
 
 /// What a consumer does with a delivery.
@@ -132,8 +169,17 @@ pub enum Settling {
     Never,
 }
 
+/// Where the reader of a stream begins. Those that use a stored offset have the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Start {
+    First,
+    StoredOrFirst,
+    StoredOrNext,
+}
+
 /// Messages that go to some queues in turn, or to a topic.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Batch {
     pub queues: Vec<usize>,
     /// A routing key of `amq.topic`, which replaces `queues`.
@@ -142,6 +188,13 @@ pub struct Batch {
     pub size: u64,
     pub is_persistent: bool,
     pub delay: u64,
+    /// Whether the messages of a topic wait in the delayed exchange instead of their queues.
+    pub is_held: bool,
+    pub is_retained: bool,
+    /// Whether the client sends one message per millisecond.
+    pub is_paced: bool,
+    /// With 0, the messages have none of their own.
+    pub time_to_live: u64,
     /// The number of different keys and deduplication ids. With 0, each message has its own.
     pub keys: u64,
 }
@@ -174,7 +227,7 @@ pub enum Action {
     Pause,
     Resume,
     Retry,
-    /// Moves dead letters to their source queue.
+    /// Moves dead letters to the queue to which they were published.
     Move,
     Discard,
     Deliver,
@@ -183,12 +236,21 @@ pub enum Action {
     Get,
     /// Closes those of [`User::Administrator`].
     CloseConnections,
+    /// Creates a bridge to the queue for its dead letters. From that queue, it leads back and runs only once.
+    Bridge,
+    PauseBridge,
+    ResumeBridge,
+    DeleteBridge,
 }
 
 impl Action {
+    pub fn changes_settings(&self) -> bool {
+        matches!(self, Action::SetPolicy { .. } | Action::DeletePolicy { .. } | Action::Update(_))
+    }
+
     pub fn has_preview(&self) -> bool {
         use Action::*;
-        matches!(self, SetPolicy { .. } | DeletePolicy { .. } | Update(_) | Purge | Delete | Unbind)
+        self.changes_settings() || matches!(self, Purge | Delete | Unbind)
     }
 }
 
@@ -196,6 +258,15 @@ impl Action {
 pub enum Fault {
     Kill,
     PowerCut,
+    /// All nodes lose their power.
+    Outage,
+    /// The process is told to stop.
+    Restart,
+    /// After so many syncs, one fails.
+    FailingSync(u64),
+    /// The power fails after so many writes and syncs.
+    LatePowerCut(u64),
+    HungDisk,
     /// The process stands still for this time.
     Pause(u64),
     /// An operator drains the node.
@@ -207,14 +278,29 @@ pub enum Fault {
     ClockAhead(u64),
 }
 
+/// How [`User::Contractor`] loses its access.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Revocation {
+    EmptyPatterns,
+    DeletePermissions,
+    DeleteUser,
+    /// Another user with all permissions and another password gets its name.
+    ReplaceUser,
+}
+
 /// Clients and queues are named by their positions in the plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Step {
-    /// With `overlaps`, the next step begins at once. All other steps first wait until the clients make no progress.
     Publish {
         client: usize,
         batch: Batch,
-        overlaps: bool,
+    },
+    /// The next step begins so long after the previous one. Other steps wait until the clients make no progress.
+    After(u64),
+    /// Limits the bytes of the messages in the virtual host.
+    Limit {
+        is_stored: bool,
+        bytes: u64,
     },
     Commit {
         client: usize,
@@ -229,6 +315,20 @@ pub enum Step {
         prefetch: u16,
         settling: Settling,
     },
+    /// The client reads a stream.
+    Read {
+        client: usize,
+        queue: usize,
+        start: Start,
+    },
+    /// So many new connections, which are like the step's client, take the step too. With `stalls`, they then stop.
+    Crowd {
+        count: u64,
+        step: Box<Step>,
+        stalls: bool,
+    },
+    /// Compares the lengths of the queues with the model.
+    Count,
     /// A new connection with the node and the user of the client purges the queue.
     Purge {
         client: usize,
@@ -248,22 +348,27 @@ pub enum Step {
     Leave {
         client: usize,
     },
+    /// During an alarm, the clients that wait give up.
+    GiveUp,
     Administer(Order),
     /// A dry run.
     Preview(Order),
     /// Carries out the last dry run with its token.
     Confirm,
-    /// [`User::Contractor`] loses all permissions.
-    Revoke,
-    /// Ends the previous fault, and begins this one. A single broker restarts at once.
+    Revoke(Revocation),
+    /// Ends the previous fault, and begins this one. In a single broker, it ends after the next step at the latest.
     Fault {
         node: usize,
         fault: Fault,
     },
     Heal,
-    /// The node is killed, and removed from its cluster. Later faults are skipped.
+    /// The node is killed, and removed from its cluster. It may join again with an empty disk. Later faults are skipped.
     Forget {
         node: usize,
+        #[serde(default)]
+        is_replaced: bool,
     },
+    /// A single broker is backed up, and then restored from that backup.
+    Restore,
     Wait(u64),
 }

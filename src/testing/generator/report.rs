@@ -49,10 +49,14 @@ pub fn start_trace(is_printed: bool) {
     tracing_subscriber::registry().with(levels).with(BrokerLog).init();
 }
 
+pub fn is_printed() -> bool {
+    IS_PRINTED.get() == Some(&true)
+}
+
 pub fn note(line: fmt::Arguments<'_>) {
     os::uncharged(|| {
         TRACE.note(format_args!("{} {line}", os::now()));
-        if IS_PRINTED.get() == Some(&true) {
+        if is_printed() {
             eprintln!("{:9.3} {line}", os::now() as f64 / 1000.0);
         }
     });

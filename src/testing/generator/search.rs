@@ -3,7 +3,9 @@
 use crate::kept::{Kept, is_known};
 use crate::plan::Plan;
 use crate::report::Report;
-use crate::{coverage, draw, shrink};
+use crate::site::Target;
+use crate::{coverage, shrink};
+use clap::ValueEnum;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,11 +17,11 @@ use std::process::{Command, Stdio};
 const LONG_SEARCH: u64 = 20_000;
 
 /// Runs a plan in a child process.
-pub fn run(plan: &Plan, is_traced: bool) -> io::Result<Report> {
+pub fn run(plan: &Plan, target: &Target, is_traced: bool) -> io::Result<Report> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("--child").args(is_traced.then_some("--trace"));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    child.stdin.take().map(|input| serde_json::to_writer(input, plan)).transpose()?;
+    child.stdin.take().map(|input| serde_json::to_writer(input, &(plan, target))).transpose()?;
     let output = child.wait_with_output()?;
     Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
         let violation = ("progress: the process hangs or crashes".to_owned(), output.status.to_string());
@@ -47,7 +49,7 @@ fn for_each<T>(
 pub fn check_kept(kept: &[(String, Kept)], jobs: usize) -> io::Result<bool> {
     let failed = Mutex::new(0);
     for_each(kept.iter(), jobs, |(file, kept)| {
-        let report = run(&kept.plan, false)?;
+        let report = run(&kept.plan, &Target::Simulated, false)?;
         if !report.violations.keys().eq(&kept.fails_with) {
             println!("plan {file} fails: expected {:?}, found {:?}", kept.fails_with, report.violations);
             println!(
@@ -73,20 +75,31 @@ struct Results {
     reached: BTreeMap<String, u64>,
 }
 
-/// Runs seeds, and returns whether they have found only known failures. With `twice`, both runs must be the same.
+pub struct Manner {
+    /// Whether each plan runs twice, and both runs must be the same.
+    pub twice: bool,
+    /// Whether the first failure ends the search.
+    pub stops_early: bool,
+    pub jobs: usize,
+}
+
+/// Runs plans, and returns whether they have found only known failures.
 pub fn search(
-    seeds: impl Iterator<Item = u64> + Send,
+    plans: impl Iterator<Item = Plan> + Send,
+    target: &Target,
     kept: &[(String, Kept)],
-    twice: bool,
-    jobs: usize,
+    Manner { twice, stops_early, jobs }: Manner,
 ) -> io::Result<bool> {
     let results = Mutex::new(Results::default());
-    for_each(seeds, jobs, |seed| {
-        let plan = draw::plan(seed);
-        let mut report = run(&plan, false)?;
-        if twice && run(&plan, false)? != report {
+    for_each(plans.take_while(|_| !stops_early || results.lock().failed == 0), jobs, |plan| {
+        let seed = plan.seed;
+        let mut report = run(&plan, target, false)?;
+        if twice && run(&plan, target, false)? != report {
             report.violations.insert("the second run differs".to_owned(), String::new());
         }
+        let bug =
+            plan.bug.and_then(|bug| bug.to_possible_value()).map(|bug| format!(" --bug {}", bug.get_name()));
+        let options = bug.unwrap_or_default() + &target.options();
         let mut results = results.lock();
         results.seeds += 1;
         for (condition, detail) in report.violations {
@@ -94,7 +107,7 @@ pub fn search(
                 results.known.entry(condition).or_insert((0, seed)).0 += 1;
             } else {
                 println!(
-                    "seed {seed} fails: {condition}: {detail}\n  cargo xtask plans --seed {seed} --trace"
+                    "seed {seed} fails: {condition}: {detail}\n  cargo xtask plans --seed {seed} --trace{options}"
                 );
                 results.failed += 1;
             }
@@ -117,14 +130,19 @@ pub fn search(
 }
 
 /// Shrinks a plan that violates this condition, and writes it to a file.
-pub fn save_shrunken(plan: Plan, condition: &str, file: &Path) -> Result<(), Box<dyn Error>> {
+pub fn save_shrunken(
+    plan: Plan,
+    target: &Target,
+    condition: &str,
+    file: &Path,
+) -> Result<(), Box<dyn Error>> {
     let plan = shrink::shrink(plan, |plan| {
-        let fails = run(plan, false).is_ok_and(|report| report.violations.contains_key(condition));
+        let fails = run(plan, target, false).is_ok_and(|report| report.violations.contains_key(condition));
         if fails {
             eprintln!("{} steps still fail", plan.steps.len());
         }
         fails
     });
-    let fails_with = run(&plan, false)?.violations.into_keys().collect();
+    let fails_with = run(&plan, target, false)?.violations.into_keys().collect();
     Ok(std::fs::write(file, Kept { fault: String::new(), fails_with, plan }.to_text()?)?)
 }

@@ -25,8 +25,8 @@ fn variants(plan: &Plan) -> Vec<Plan> {
             }
         });
         add(&|plan| {
-            if let Step::Publish { batch, overlaps, .. } = &mut plan.steps[at] {
-                (batch.delay, batch.keys, *overlaps) = (0, 0, false);
+            if let Step::Publish { batch, .. } = &mut plan.steps[at] {
+                (batch.delay, batch.is_held, batch.time_to_live, batch.keys) = (0, false, 0, 0);
             }
         });
     }

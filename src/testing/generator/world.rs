@@ -1,32 +1,25 @@
-//! The nodes, the network and the clients of one plan, and the loop that advances their time.
+//! The brokers and the clients of one plan, and the loop that advances their time.
 
 use crate::actions::Previewed;
-use crate::client::{Client, Socket, Task};
+use crate::client::{Client, Task};
 use crate::coverage;
 use crate::model::Model;
-use crate::node::{HTTP_PORT, Node};
 use crate::oracle::memory;
 use crate::os;
 use crate::plan::{Fault, Plan, Profile, Publishing, User};
-use crate::report::{Checked, TRACE, note, reach, violation};
+use crate::report::{Checked, note, reach, violation};
+use crate::site::{Port, Site, Target};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use fairlead_journal::backend::simulated::Random;
-use fairlead_sim::cluster::TrueTime;
-use fairlead_sim::cluster::network::{Interface, Network};
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
-use std::sync::Arc;
 
-/// The address of all clients in the simulated network.
-const CLIENTS: usize = 1_000;
-/// The bytes that the sockets of a connection buffer in each direction.
-const WINDOW: usize = 256 << 10;
 /// Milliseconds that a request over HTTP or a start may take.
 const TIMEOUT: u64 = 60_000;
 
 pub struct World {
     pub plan: Plan,
-    pub nodes: Vec<Node>,
+    pub site: Box<dyn Site>,
+    pub is_simulated: bool,
+    pub is_rabbitmq: bool,
     /// Those of the plan, and then those that steps and oracles have added.
     pub clients: Vec<Client>,
     pub model: Model,
@@ -34,36 +27,30 @@ pub struct World {
     pub fault: Option<(usize, Fault)>,
     /// The node that has been removed from the cluster.
     pub forgotten: Option<usize>,
+    /// Whether another fault could stop a group.
+    pub has_lost_replicas: bool,
     pub previewed: Option<Previewed>,
-    pub random: Random,
-    pub network: Arc<Mutex<Network>>,
-    interface: Interface,
-    time: TrueTime,
     /// When the clients last moved bytes, and when they or a disk last did.
     last_progress: u64,
     last_work: u64,
 }
 
 impl World {
-    pub fn new(plan: Plan) -> World {
-        let (mut random, time) = (Random::new(plan.seed), TrueTime::default());
-        let mut network = Network::new(time.clone(), Random::new(random.below(u64::MAX)), TRACE.clone());
-        network.window = WINDOW;
-        let network = Arc::new(Mutex::new(network));
+    pub fn new(plan: Plan, target: &Target) -> World {
+        let (site, plan) = target.prepare(plan);
         World {
-            nodes: (0..plan.nodes).map(|node| Node::new(node, &plan, &network, &mut random)).collect(),
+            site,
+            is_simulated: *target == Target::Simulated,
+            is_rabbitmq: matches!(target, Target::RabbitMq(_)),
             clients: plan.clients.iter().copied().map(Client::new).collect(),
-            model: Model { is_cluster: plan.nodes > 1, ..Model::default() },
+            model: Model::new(plan.nodes > 1),
             fault: None,
             forgotten: None,
+            has_lost_replicas: false,
             previewed: None,
-            interface: Interface::listen(&network, CLIENTS),
             last_progress: 0,
             last_work: 0,
             plan,
-            random,
-            network,
-            time,
         }
     }
 
@@ -101,22 +88,17 @@ impl World {
     /// the time advances in steps, which grow while nothing happens.
     fn tick(&mut self) -> Checked {
         let now = self.now();
-        self.time.advance_to(now);
-        self.network.lock().deliver();
-        for node in &mut self.nodes {
-            if node.run()? {
-                self.last_work = now;
-            }
+        if self.site.run()? {
+            self.last_work = now;
         }
         memory::check(self)?;
         for client in &mut self.clients {
-            if client.run(&mut self.model, &self.interface)? {
+            if client.run(&mut self.model, &*self.site)? {
                 (self.last_progress, self.last_work) = (now, now);
             }
         }
         let longest = if self.model.is_cluster { 20 } else { 100 };
-        let next = now + ((now - self.last_work) / 4).min(longest);
-        os::advance_to(self.network.lock().next_due().map_or(next, |due| due.min(next)).max(now + 1));
+        self.site.wait(now + ((now - self.last_work) / 4).min(longest));
         self.model.pass_time(self.now());
         Ok(())
     }
@@ -143,11 +125,11 @@ impl World {
     }
 
     /// Sends an HTTP request. Returns the status and the body, or status 0 without a response.
-    pub fn http_as(&mut self, user: User, node: usize, request: &str, body: &str) -> Checked<(u16, String)> {
-        let (mut socket, length) = (Socket::new(self.interface.connect(HTTP_PORT + node)), body.len());
+    pub fn http_as(&mut self, user: User, node: usize, request: &str, body: &str) -> Checked<(u16, Vec<u8>)> {
+        let (mut socket, length) = (self.site.connect(node, Port::Http), body.len());
         let login = BASE64_STANDARD.encode(format!("{}:{}", user.name(), User::PASSWORD));
         let headers = format!(
-            "authorization: Basic {login}\r\ncontent-type: application/json\r\ncontent-length: {length}"
+            "authorization: Basic {login}\r\nprefer: return=representation\r\ncontent-type: application/json\r\ncontent-length: {length}"
         );
         socket.output = format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}").into_bytes();
         self.run_until(TIMEOUT, |_| {
@@ -155,44 +137,56 @@ impl World {
             socket.read();
             socket.has_ended
         })?;
-        let response = String::from_utf8_lossy(&socket.input);
-        let status = response.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
-        let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-        note(format_args!("{request} on node {node}: {status} {body:.3000}"));
+        let end = socket.input.windows(4).position(|it| it == b"\r\n\r\n").filter(|_| socket.has_ended);
+        let body = end.map(|end| socket.input.split_off(end + 4)).unwrap_or_default();
+        let status =
+            end.and_then(|_| str::from_utf8(socket.input.get(9..12)?).ok()?.parse().ok()).unwrap_or(0);
+        note(format_args!("{request} on node {node}: {status} {}", text(&body)));
         if let (200..300, Some(route)) = (status, coverage::route(request)) {
             reach(route.to_owned());
         }
-        Ok((status, body.to_owned()))
+        Ok((status, body))
     }
 
     /// Sends a request as the administrator, which must succeed.
-    pub fn demand(&mut self, node: usize, request: &str, body: &str) -> Checked<String> {
+    pub fn demand(&mut self, node: usize, request: &str, body: &str) -> Checked<Vec<u8>> {
         match self.http_as(User::Administrator, node, request, body)? {
             (200..300, body) => Ok(body),
             (status, body) => {
-                violation(format!("progress: {request} fails"), format_args!("{status} {body}"))
+                violation(format!("progress: {request} fails"), format_args!("{status} {}", text(&body)))
             }
         }
     }
 
     pub fn get<T: DeserializeOwned>(&mut self, node: usize, path: &str) -> Checked<T> {
         let body = self.demand(node, &format!("GET {path}"), "")?;
-        serde_json::from_str(&body)
+        serde_json::from_slice(&body)
             .or_else(|error| violation(format!("content: {path} cannot be decoded"), error))
     }
 
+    /// Whether any node reports an alarm. Findings follow only after some seconds.
+    pub fn has_alarm(&mut self) -> Checked<bool> {
+        let nodes: Vec<serde_json::Value> = self.get(self.healthy_node(), "/api/nodes")?;
+        Ok(nodes.iter().any(|node| node["mem_alarm"] == true || node["disk_free_alarm"] == true))
+    }
+
     pub fn wait_until_ready(&mut self) -> Checked {
-        let (end, forgotten) = (self.now() + TIMEOUT, self.forgotten);
-        for node in (0..self.plan.nodes).filter(|node| Some(*node) != forgotten) {
+        let (end, forgotten, is_rabbitmq) = (self.now() + TIMEOUT, self.forgotten, self.is_rabbitmq);
+        for node in (0..self.plan.nodes).filter(|node| Some(*node) != forgotten && !is_rabbitmq) {
             while let (status, body) = self.http_as(User::Administrator, node, "GET /health/ready", "")?
                 && status != 200
             {
                 if self.now() > end {
-                    return violation("progress: a node without faults does not become ready", body);
+                    return violation("progress: a node without faults does not become ready", text(&body));
                 }
                 self.run_until(200, |_| false)?;
             }
         }
         Ok(())
     }
+}
+
+/// The beginning of a response, for the trace.
+fn text(body: &[u8]) -> &str {
+    body[..body.len().min(3_000)].utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }

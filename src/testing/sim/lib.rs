@@ -6,8 +6,7 @@
 //! receive and what each restart recovers.
 //!
 //! A seed is exactly reproducible, which [`Ran::hash`] verifies. [`cluster`] simulates several nodes in the
-//! same way, [`bridge`] two brokers with a bridge, and [`streams`] streams and a delayed exchange. See
-//! docs/internals/simulation.md.
+//! same way, and [`bridge`] two brokers with a bridge. See docs/internals/simulation.md.
 
 mod actions;
 pub mod bridge;
@@ -16,13 +15,11 @@ pub mod client;
 pub mod cluster;
 pub mod disk;
 mod inspect;
-mod machine;
 pub mod message;
 pub mod model;
 pub mod oracle;
 pub mod plan;
 pub mod policy;
-pub mod streams;
 pub mod teller;
 pub mod trace;
 pub mod world;

@@ -1,8 +1,8 @@
 //! `fairlead-sim`: runs seeds, or one of them with its trace.
 
 use clap::Parser;
-use fairlead_sim::cluster::{damage, devices};
-use fairlead_sim::{Bug, Ran, Seed, Summary, bridge, cluster, run, streams};
+use fairlead_sim::cluster::damage;
+use fairlead_sim::{Bug, Ran, Seed, Summary, bridge, cluster, run};
 use std::cell::Cell;
 use std::fmt::Debug;
 use std::num::NonZeroUsize;
@@ -22,16 +22,10 @@ struct Arguments {
     /// Run bridges between two brokers only.
     #[arg(long, conflicts_with_all = ["cluster", "bug"])]
     bridge: bool,
-    /// Run a broker with streams and a delayed exchange only.
-    #[arg(long, conflicts_with_all = ["cluster", "bridge", "bug"])]
-    streams: bool,
-    /// Run clusters with MQTT and STOMP clients only.
-    #[arg(long, conflicts_with_all = ["cluster", "bridge", "streams"])]
-    devices: bool,
     /// Run clusters with damaged records on every replica only.
-    #[arg(long, conflicts_with_all = ["cluster", "bridge", "streams", "devices", "bug"])]
+    #[arg(long, conflicts_with_all = ["cluster", "bridge", "bug"])]
     damage: bool,
-    /// Number of seeds [default: 10,000 for single brokers, 200 for devices, 100 for damage, 1,000 for each other kind].
+    /// Number of seeds [default: 10,000 for single brokers, 100 for damage, 1,000 for each other kind].
     #[arg(long)]
     seeds: Option<u64>,
     /// The first seed.
@@ -166,8 +160,7 @@ fn main() -> ExitCode {
         before(panic);
     }));
     let is_unspecific = arguments.seeds.is_none() && arguments.seed.is_none() && arguments.bug.is_none();
-    let has_kind =
-        arguments.cluster || arguments.bridge || arguments.streams || arguments.devices || arguments.damage;
+    let has_kind = arguments.cluster || arguments.bridge || arguments.damage;
     let runs_all = is_unspecific && !has_kind;
     let mut holds = true;
     if !has_kind {
@@ -185,17 +178,6 @@ fn main() -> ExitCode {
     if arguments.bridge || (runs_all && (holds || arguments.all)) {
         let (run, add) = (&|number, keep| bridge::run(number, false, keep), bridge::Counts::add);
         holds &= Simulation { name: "seeds of bridges", flags: "--bridge --seed", seeds: 1_000, run, add }
-            .holds(&arguments);
-    }
-    if arguments.streams || (runs_all && (holds || arguments.all)) {
-        let (run, add) = (&|number, keep| streams::run(number, false, keep), streams::Counts::add);
-        holds &= Simulation { name: "seeds of streams", flags: "--streams --seed", seeds: 1_000, run, add }
-            .holds(&arguments);
-    }
-    if arguments.devices || (runs_all && (holds || arguments.all)) {
-        let bug = bug_of(&arguments, &devices::Bug::ALL.map(|(bug, _)| bug));
-        let (run, add) = (&|number, keep| devices::run(number, bug, keep), cluster::Counts::add);
-        holds &= Simulation { name: "seeds of devices", flags: "--devices --seed", seeds: 200, run, add }
             .holds(&arguments);
     }
     if arguments.damage || (runs_all && (holds || arguments.all)) {

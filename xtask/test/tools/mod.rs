@@ -325,6 +325,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (TestBuild, "EXAMPLES", BROKER.path(root, "dev").with_file_name("examples")),
         (Distribution, "FAIRLEAD_DIST", dist::directory(root)),
         (Images, "FAIRLEAD_IMAGES", root.join("target/image")),
+        (TestBuild, "GENERATOR", BROKER.path(root, "dev").with_file_name(sim::GENERATOR)),
         (GitOps, "GITOPS", at("gitops").join(HELM_4)),
         (Distribution, "HELM_4", helm_directory(root).join("helm")),
         (LatestRelease, "LATEST_FAIRLEAD", at("earlier-release").join(LATEST_RELEASE).join("fairlead")),

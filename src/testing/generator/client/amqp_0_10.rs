@@ -1,10 +1,10 @@
 //! An AMQP 0-10 client. It consumes in a session of its own, so that accepts are not part of transactions.
 
-use super::protocol::{Codec, Command, DELAY_HEADER, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Outcome};
 use crate::plan::{Profile, Publishing, User};
 use crate::report::{Checked, violation};
-use crate::settings::KEY_HEADER;
 use fairlead_amqp_0_10::codec::frame::{self, put_control};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_10::codec::{self, Composite, Frame, Map, Reader, SequenceSetBuffer};
@@ -44,13 +44,19 @@ fn encode_header(message: &Message, key: &str) -> Vec<u8> {
             codec::put_text_entry(out, name, &message.key.to_string());
         }
         if message.delay > 0 {
-            codec::writer::put_str8(out, DELAY_HEADER);
+            codec::writer::put_str8(out, message.delay_header());
             codec::writer::put_uint8(out, INT64);
             codec::writer::put_uint64(out, message.delay);
         }
     });
     let (mut header, delivery_mode) = (Vec::new(), message.is_persistent.then_some(DeliveryMode::PERSISTENT));
-    DeliveryProperties { routing_key: Some(key), delivery_mode, ..Default::default() }.put(&mut header);
+    DeliveryProperties {
+        routing_key: Some(key),
+        delivery_mode,
+        ttl: message.time_to_live,
+        ..Default::default()
+    }
+    .put(&mut header);
     let application_headers = Some(Map::from_content(&headers));
     message::MessageProperties { application_headers, ..Default::default() }.put(&mut header);
     header
@@ -140,7 +146,13 @@ impl Amqp010 {
                 let destination = message::Transfer::decode(arguments).or_else(malformed)?.destination;
                 let consumer = destination.unwrap_or_default().parse().or_else(malformed)?;
                 let (tag, is_flagged) = (number.0.to_string(), is_flagged(&content.header)?);
-                events.push(Event::Delivered { consumer, tag, is_flagged, body: content.body });
+                events.push(Event::Delivered {
+                    consumer,
+                    tag,
+                    is_flagged,
+                    details: Default::default(),
+                    body: content.body,
+                });
             }
             Some(client::Event::Completed) => {
                 let complete =
@@ -217,9 +229,7 @@ impl Codec for Amqp010 {
             Command::Commit => self.ask(PUBLISHING, &tx::Commit, output),
             Command::Rollback => self.ask(PUBLISHING, &tx::Rollback, output),
             Command::RoundTrip => self.ask(PUBLISHING, &execution::Sync, output),
-            Command::Declare(_) | Command::Count(_) | Command::Purge(_) | Command::OpenChannels(_) => {
-                return false;
-            }
+            _ => return false,
         }
         true
     }

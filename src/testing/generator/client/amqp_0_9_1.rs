@@ -1,10 +1,10 @@
 //! An AMQP 0-9-1 client. It consumes on a channel of its own, so that acknowledgements are not part of transactions.
 
-use super::protocol::{Codec, Command, DELAY_HEADER, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Outcome};
-use crate::plan::{Profile, Publishing, Queue, User};
+use crate::plan::{Profile, Publishing, Queue, Start, User};
 use crate::report::{Checked, violation};
-use crate::settings::KEY_HEADER;
 use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_9_1::codec::{Payload, TableWriter, frame};
 use fairlead_amqp_0_9_1::spec::{
@@ -20,6 +20,7 @@ const CONSUMING: u16 = 2;
 const FRAME_MAX: u32 = 131_072;
 const FRAME_OVERHEAD: usize = 8;
 const BASIC_CLASS: u16 = 60;
+const OFFSET: &str = "x-stream-offset";
 
 pub struct Amqp091 {
     profile: Profile,
@@ -57,10 +58,17 @@ fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8]
     let (mut headers, mut properties, key) = (TableWriter::new(), Vec::new(), message.key.to_string());
     headers.put_str(KEY_HEADER, &key).put_str(ID_HEADER, &key);
     if message.delay > 0 {
-        headers.put_i64(DELAY_HEADER, message.delay.cast_signed());
+        headers.put_i64(message.delay_header(), message.delay.cast_signed());
     }
     let (headers, delivery_mode) = (Some(headers.as_table()), Some(1 + u8::from(message.is_persistent)));
-    BasicProperties { headers, delivery_mode, ..Default::default() }.encode(&mut properties);
+    let expiration = message.time_to_live.map(|time| time.to_string());
+    BasicProperties {
+        headers,
+        delivery_mode,
+        expiration: expiration.as_deref().map(str::as_bytes),
+        ..Default::default()
+    }
+    .encode(&mut properties);
     encode_method(
         output,
         PUBLISHING,
@@ -69,6 +77,22 @@ fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8]
     frame::encode_header(output, PUBLISHING, BASIC_CLASS, body.len() as u64, &properties);
     body.chunks(FRAME_MAX as usize - FRAME_OVERHEAD)
         .for_each(|part| frame::encode_body(output, PUBLISHING, part));
+}
+
+fn consume(
+    consumer: usize,
+    queue: &str,
+    (prefetch_count, acknowledges): (u16, bool),
+    arguments: &TableWriter,
+    output: &mut Vec<u8>,
+) {
+    let (consumer_tag, no_ack, arguments) = (&*consumer.to_string(), !acknowledges, arguments.as_table());
+    encode_method(output, CONSUMING, &basic::Qos { prefetch_count, ..Default::default() });
+    encode_method(
+        output,
+        CONSUMING,
+        &basic::Consume { queue, consumer_tag, no_ack, arguments, ..Default::default() },
+    );
 }
 
 impl Amqp091 {
@@ -126,7 +150,7 @@ impl Amqp091 {
                 self.open_channels(PUBLISHING, 2, Event::Opened, output);
                 match self.profile.publishing {
                     Publishing::Plain => {}
-                    Publishing::Confirms => {
+                    Publishing::Confirms | Publishing::ExactlyOnce => {
                         encode_method(output, PUBLISHING, &confirm::Select { nowait: false })
                     }
                     Publishing::Transactions => encode_method(output, PUBLISHING, &tx::Select),
@@ -139,7 +163,13 @@ impl Amqp091 {
             Method::ConfirmSelectOk(_) | Method::TxSelectOk(_) | Method::BasicQosOk(_) => {}
             Method::BasicDeliver(it) if channel == CONSUMING => {
                 let (consumer, tag) = (consumer(it.consumer_tag)?, it.delivery_tag.to_string());
-                let event = Event::Delivered { consumer, tag, is_flagged: it.redelivered, body: Vec::new() };
+                let event = Event::Delivered {
+                    consumer,
+                    tag,
+                    is_flagged: it.redelivered,
+                    details: Details { key: Some(it.routing_key.to_owned()), offset: None },
+                    body: Vec::new(),
+                };
                 self.content = Some((event, None));
             }
             Method::BasicReturn(_) => self.content = Some((Event::Returned(Vec::new()), None)),
@@ -204,17 +234,15 @@ impl Codec for Amqp091 {
                 encode_method(output, CONSUMING, &queue::Purge { queue, no_wait: false })
             }
             Command::Consume { consumer, queue, prefetch, acknowledges } => {
-                let (consumer_tag, no_ack) = (&*consumer.to_string(), !acknowledges);
-                encode_method(
-                    output,
-                    CONSUMING,
-                    &basic::Qos { prefetch_count: prefetch, ..Default::default() },
-                );
-                encode_method(
-                    output,
-                    CONSUMING,
-                    &basic::Consume { queue, consumer_tag, no_ack, ..Default::default() },
-                );
+                consume(consumer, queue, (prefetch, acknowledges), &TableWriter::new(), output);
+            }
+            Command::Read { consumer, queue, start } => {
+                let mut arguments = TableWriter::new();
+                arguments.put_str(OFFSET, if start == Start::StoredOrNext { "next" } else { "first" });
+                if start != Start::First {
+                    arguments.put_str("x-stream-consumer-name", "reader");
+                }
+                consume(consumer, queue, (100, true), &arguments, output);
             }
             Command::Commit => encode_method(output, PUBLISHING, &tx::Commit),
             Command::Rollback => encode_method(output, PUBLISHING, &tx::Rollback),
@@ -238,8 +266,12 @@ impl Codec for Amqp091 {
                     output,
                 )?);
             }
-            (Payload::Header { body_size, properties, .. }, Some((_, size @ None))) => {
-                BasicProperties::decode(properties).or_else(malformed)?;
+            (Payload::Header { body_size, properties, .. }, Some((event, size @ None))) => {
+                let headers =
+                    BasicProperties::decode(properties).or_else(malformed)?.headers.unwrap_or_default();
+                if let Event::Delivered { details: Details { offset, .. }, .. } = event {
+                    *offset = headers.get(OFFSET).and_then(|it| it.as_integer()?.try_into().ok());
+                }
                 *size = Some(body_size);
             }
             (

@@ -1,10 +1,10 @@
 //! An AMQP 1.0 client, with one sender for each address. It has no transactions.
 
-use super::protocol::{Codec, Command, DELAY_HEADER, Event, ID_HEADER};
+use super::protocol::{Codec, Command, Event, ID_HEADER};
+use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Outcome};
 use crate::plan::{Profile, Publishing, User};
 use crate::report::{Checked, violation};
-use crate::settings::KEY_HEADER;
 use fairlead_amqp_1_0::codec::frame::{self, AMQP, AMQP_HEADER, Frame, SASL, SASL_HEADER};
 use fairlead_amqp_1_0::codec::{Composite, Encoded, Reader, Writer};
 use fairlead_amqp_1_0::message::{address_of, parse};
@@ -37,11 +37,12 @@ fn malformed<T>(what: impl Debug) -> Checked<T> {
 
 fn encode(message: &Message, body: &[u8]) -> Vec<u8> {
     Writer::collect(|writer| {
-        writer.composite(&Header { durable: Some(message.is_persistent), ..Header::default() });
+        let ttl = message.time_to_live.map(|time| time as u32);
+        writer.composite(&Header { durable: Some(message.is_persistent), ttl, ..Header::default() });
         if message.delay > 0 {
             writer.descriptor(descriptor::MESSAGE_ANNOTATIONS);
             writer.map(|map| {
-                map.symbol(DELAY_HEADER);
+                map.symbol(message.delay_header());
                 map.long(message.delay.cast_signed());
             });
         }
@@ -133,7 +134,7 @@ impl Amqp10 {
                 let body = parse(&delivery.message, Default::default()).or_else(malformed)?.body.to_vec();
                 let (tag, is_flagged) =
                     (format!("{} {}", handle.0, delivery.id), is_flagged(&delivery.message)?);
-                Some(Event::Delivered { consumer, tag, is_flagged, body })
+                Some(Event::Delivered { consumer, tag, is_flagged, details: Default::default(), body })
             }
             client::Event::Outcome(Disposition { first, last, state, .. }) => {
                 let settled = self.unconfirmed.extract_if(first..=last.unwrap_or(first), |_, _| true);

@@ -13,13 +13,13 @@ mod session;
 mod socket;
 mod stomp;
 
+pub use mqtt::SessionState;
 pub use socket::Socket;
 
 use crate::model::Model;
-use crate::node::AMQP_PORT;
-use crate::plan::{Batch, Profile, Settling};
+use crate::plan::{Batch, Profile, Settling, Start, User};
 use crate::report::{Checked, note};
-use fairlead_sim::cluster::network::Interface;
+use crate::site::{Port, Site};
 use session::Session;
 use std::collections::VecDeque;
 
@@ -31,6 +31,7 @@ pub enum Task {
     Count(usize),
     Purge(usize),
     Consume { queue: usize, prefetch: u16, settling: Settling },
+    Read { queue: usize, start: Start },
     Commit,
     Rollback,
     RoundTrip,
@@ -59,6 +60,17 @@ impl Client {
         !self.is_stalled && (!self.tasks.is_empty() || self.session.as_ref().is_some_and(Session::is_waiting))
     }
 
+    /// Whether it has sent its first message, or has asked to consume.
+    pub fn has_begun(&self, model: &Model) -> bool {
+        self.connection()
+            .map(|it| &model.connections[it])
+            .is_some_and(|it| it.has_published || !it.consumers.is_empty())
+    }
+
+    pub fn has_unsent_bytes(&self) -> bool {
+        self.session.as_ref().is_some_and(Session::has_unsent_bytes)
+    }
+
     pub fn is_opening_channels(&self) -> bool {
         matches!(self.session.as_ref().and_then(Session::request), Some(Task::OpenChannels(_)))
     }
@@ -78,13 +90,14 @@ impl Client {
     }
 
     /// Does all that it can do now. Returns whether any bytes have moved.
-    pub fn run(&mut self, model: &mut Model, network: &Interface) -> Checked<bool> {
+    pub fn run(&mut self, model: &mut Model, site: &dyn Site) -> Checked<bool> {
         if self.is_stalled || (self.session.is_none() && self.tasks.is_empty()) {
             return Ok(false);
         }
-        let session = self.session.get_or_insert_with(|| {
-            Session::new(self.profile, Socket::new(network.connect(AMQP_PORT + self.profile.node)), model)
-        });
+        let port = if self.profile.user == User::Remote { Port::Remote } else { Port::Amqp };
+        let session = self
+            .session
+            .get_or_insert_with(|| Session::new(self.profile, site.connect(self.profile.node, port), model));
         let has_moved = session.run(&mut self.tasks, model)?;
         if session.has_ended() {
             self.leave(model);

@@ -1,47 +1,73 @@
-//! An MQTT 5 client. Publishes with QoS 1 are its confirmed ones, and it consumes only from its stored session.
+//! An MQTT 5 client. It consumes only from its stored session, and finishes exchanges with QoS 2 after a reconnect.
 
-use super::protocol::{Codec, Command, DELAY_HEADER, Event, HEARTBEAT_SECONDS, ID_HEADER};
-use crate::model::{Message, Outcome};
-use crate::plan::{Profile, User};
-use crate::report::{Checked, violation};
-use crate::settings::KEY_HEADER;
-use std::collections::BTreeMap;
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use crate::bug::Bug;
+use crate::draw::settings::KEY_HEADER;
+use crate::model::{Message, Model, Outcome};
+use crate::oracle::content;
+use crate::plan::{Profile, Publishing, User};
+use crate::report::{Checked, record, violation};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 const CONNECT: u8 = 0x10;
 const CONNACK: u8 = 0x20;
 const PUBLISH: u8 = 0x30;
 const PUBACK: u8 = 0x40;
+const PUBREC: u8 = 0x50;
+const PUBREL: u8 = 0x62;
+const PUBCOMP: u8 = 0x70;
 const SUBSCRIBE: u8 = 0x82;
 const SUBACK: u8 = 0x90;
 const PINGREQ: u8 = 0xC0;
 const PINGRESP: u8 = 0xD0;
 const DISCONNECT: u8 = 0xE0;
 /// The flags of a PUBLISH.
+const RETAIN: u8 = 0x01;
 const QOS_1: u8 = 0x02;
+const QOS_2: u8 = 0x04;
 const DUP: u8 = 0x08;
 /// The flags of a CONNECT.
 const WITH_LOGIN: u8 = 0xC0;
+const WILL_WITH_QOS_1: u8 = 0x0C;
+const WILL_RETAIN: u8 = 0x20;
 const CLEAN_START: u8 = 0x02;
 /// The identifiers of properties.
+const MESSAGE_EXPIRY: u8 = 0x02;
 const SESSION_EXPIRY: u8 = 0x11;
 const USER_PROPERTY: u8 = 0x26;
 /// The reason code for a message that has reached no queue, and the first one for an error.
 const NO_SUBSCRIBERS: u8 = 0x10;
 const FAILURE: u8 = 0x80;
+const TOO_LARGE: u8 = 0x95;
+const QUOTA_EXCEEDED: u8 = 0x97;
 /// The publishes that it leaves unacknowledged, which is less than the broker's Receive Maximum.
 const IN_FLIGHT: usize = 100;
+
+/// What a client keeps between the connections of its session.
+#[derive(Debug, Default)]
+pub struct SessionState {
+    last_packet: u16,
+    /// The numbers of its unfinished messages by their packet identifiers, each with the packet that it would repeat.
+    sent: BTreeMap<u16, (usize, Vec<u8>)>,
+    /// The identifiers of the deliveries with QoS 2 that the broker has not released.
+    received: BTreeSet<u16>,
+}
 
 pub struct Mqtt {
     profile: Profile,
     id: String,
-    /// The numbers of messages by their packet identifiers.
-    unconfirmed: BTreeMap<u16, usize>,
-    last_packet: u16,
+    /// Whether the broker must know its session.
+    has_session: bool,
+    /// Its topic and its body.
+    will: Option<(String, Vec<u8>)>,
+    state: Rc<RefCell<SessionState>>,
 }
 
-fn put_text(text: &str, output: &mut Vec<u8>) {
-    output.extend((text.len() as u16).to_be_bytes());
-    output.extend(text.as_bytes());
+fn put_text(text: &(impl AsRef<[u8]> + ?Sized), output: &mut Vec<u8>) {
+    output.extend((text.as_ref().len() as u16).to_be_bytes());
+    output.extend(text.as_ref());
 }
 
 /// Writes the parts after their total length.
@@ -72,65 +98,159 @@ fn topic(key: &str) -> String {
     key.replace('.', "/").replace('*', "+")
 }
 
-fn delivery(flags: u8, packet: &[u8]) -> Option<Event> {
-    let (length, rest) = packet.split_first_chunk()?;
-    let (topic, rest) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
-    str::from_utf8(topic).ok().filter(|topic| !topic.is_empty() && !topic.contains(['+', '#']))?;
-    let (tag, rest) = match flags & !DUP {
-        0 if flags == 0 => (String::new(), rest),
-        QOS_1 => rest.split_first_chunk().map(|(id, rest)| (u16::from_be_bytes(*id).to_string(), rest))?,
-        _ => return None,
-    };
-    // A message with QoS 0 cannot be flagged.
-    Some(Event::Delivered {
-        consumer: 0,
-        tag,
-        is_flagged: flags != QOS_1,
-        body: split_counted(rest)?.1.to_vec(),
-    })
+fn answer(first: u8, id: u16) -> Vec<u8> {
+    [[first, 2], id.to_be_bytes()].concat()
 }
 
 impl Mqtt {
-    /// `queue` is the name of the queue of its stored session.
-    pub fn new(profile: Profile, connection: usize, queue: Option<&str>) -> Mqtt {
-        let id = queue.and_then(|name| name.strip_prefix("mqtt-subscription-")?.strip_suffix("qos1"));
-        let id = id.map_or_else(|| connection.to_string(), str::to_owned);
-        Mqtt { profile, id, unconfirmed: BTreeMap::new(), last_packet: 0 }
+    pub fn new(connection: usize, model: &Model) -> Mqtt {
+        let (profile, will) = (model.connections[connection].profile, model.connections[connection].will);
+        let session = profile.session.map(|queue| &model.queues[queue]);
+        let id =
+            session.and_then(|it| it.queue.name.strip_prefix("mqtt-subscription-")?.strip_suffix("qos1"));
+        let state = session.map(|it| Rc::clone(&it.client_state)).unwrap_or_default();
+        {
+            let SessionState { last_packet, sent, received } = &mut *state.borrow_mut();
+            // Repeating a publish with QoS 1 would only cause a permitted duplicate.
+            sent.retain(|_, (_, packet)| !packet.is_empty() && !Bug::SentIdsForgotten.is_planted());
+            received.retain(|_| !Bug::ReceivedIdsForgotten.is_planted());
+            *last_packet *= u16::from(!Bug::SentIdsForgotten.is_planted());
+        }
+        let will = will.map(|number| {
+            let message = &model.messages[number];
+            (topic(model.route(&message.address).1), content::body(number, message.size))
+        });
+        let (id, has_session) = (
+            id.map_or_else(|| connection.to_string(), str::to_owned),
+            session.is_some_and(|it| it.is_declared),
+        );
+        Mqtt { profile, id, has_session, will, state }
     }
 
     fn publish(&mut self, number: usize, message: &Message, key: &str, body: &[u8], output: &mut Vec<u8>) {
-        let (mut head, mut properties) = (Vec::new(), Vec::new());
+        let (mut head, mut properties, state) = (Vec::new(), Vec::new(), &mut *self.state.borrow_mut());
+        let qos = match self.profile.publishing {
+            Publishing::Plain => 0,
+            Publishing::ExactlyOnce if !message.is_retained => QOS_2,
+            _ => QOS_1,
+        };
         put_text(&topic(key), &mut head);
-        if message.is_persistent {
-            self.last_packet = self.last_packet % (u16::MAX - 1) + 1;
-            self.unconfirmed.insert(self.last_packet, number);
-            head.extend(self.last_packet.to_be_bytes());
+        if qos != 0 {
+            state.last_packet = state.last_packet % (u16::MAX - 1) + 1;
+            head.extend(state.last_packet.to_be_bytes());
         }
-        let delay = (message.delay > 0).then_some((DELAY_HEADER, message.delay));
+        let delay = (message.delay > 0).then_some((message.delay_header(), message.delay));
         for (name, value) in [(KEY_HEADER, message.key), (ID_HEADER, message.key)].into_iter().chain(delay) {
             properties.push(USER_PROPERTY);
             put_text(name, &mut properties);
             put_text(&value.to_string(), &mut properties);
         }
+        if let Some(time) = message.time_to_live {
+            properties.push(MESSAGE_EXPIRY);
+            properties.extend((time.div_ceil(1_000) as u32).to_be_bytes());
+        }
         put_counted(&[&properties], &mut head);
-        write(PUBLISH | if message.is_persistent { QOS_1 } else { 0 }, &[&head, body], output);
+        write(PUBLISH | qos | if message.is_retained { RETAIN } else { 0 }, &[&head, body], output);
+        if qos != 0 {
+            let repetition =
+                &mut state.sent.entry(state.last_packet).insert_entry((number, Vec::new())).into_mut().1;
+            if qos == QOS_2 {
+                write(PUBLISH | DUP | qos, &[&head, body], repetition);
+            }
+        }
+    }
+
+    /// `None` if the packet is malformed. The client takes a message with QoS 2 at once, and only once.
+    fn on_publish(
+        &mut self,
+        flags: u8,
+        packet: &[u8],
+        output: &mut Vec<u8>,
+        events: &mut Vec<Event>,
+    ) -> Option<()> {
+        let (length, mut rest) = packet.split_first_chunk()?;
+        let topic = rest.split_off(..usize::from(u16::from_be_bytes(*length)))?;
+        str::from_utf8(topic).ok().filter(|topic| !topic.is_empty() && !topic.contains(['+', '#']))?;
+        let mut id = || Some(u16::from_be_bytes(rest.split_off(..2)?.try_into().ok()?));
+        let (tag, is_flagged) = match flags & !DUP {
+            // A message with QoS 0 cannot be flagged.
+            0 if flags == 0 => (String::new(), true),
+            QOS_1 => (id()?.to_string(), flags != QOS_1),
+            QOS_2 => {
+                let id = id()?;
+                output.extend(answer(PUBREC, id));
+                if !self.state.borrow_mut().received.insert(id) {
+                    return Some(());
+                }
+                (String::new(), false)
+            }
+            _ => return None,
+        };
+        events.push(Event::Delivered {
+            consumer: 0,
+            tag,
+            is_flagged,
+            details: Default::default(),
+            body: split_counted(rest)?.1.to_vec(),
+        });
+        Some(())
+    }
+
+    fn on_answer(
+        &mut self,
+        first: u8,
+        id: u16,
+        reason: u8,
+        output: &mut Vec<u8>,
+        events: &mut Vec<Event>,
+    ) -> Option<()> {
+        let (state, is_accepted) = (&mut *self.state.borrow_mut(), matches!(reason, 0 | NO_SUBSCRIBERS));
+        if first == PUBREL {
+            state.received.remove(&id);
+            output.extend(answer(PUBCOMP, id));
+            return Some(());
+        }
+        let (number, _) = state.sent.remove(&id)?;
+        if first == PUBREC && is_accepted {
+            output.extend(answer(PUBREL, id));
+            state.sent.insert(id, (number, answer(PUBREL, id)));
+        }
+        events.extend((first != PUBCOMP).then(|| Event::Confirmed { numbers: vec![number], is_accepted }));
+        Some(())
     }
 
     /// `None` if the packet is malformed.
-    fn on_packet(&mut self, first: u8, packet: &[u8], events: &mut Vec<Event>) -> Option<()> {
-        let closed = |reason: u8| Event::Closed { code: None, text: format!("reason code {reason:#x}") };
+    fn on_packet(
+        &mut self,
+        first: u8,
+        packet: &[u8],
+        output: &mut Vec<u8>,
+        events: &mut Vec<Event>,
+    ) -> Option<()> {
+        if let (DISCONNECT, [TOO_LARGE | QUOTA_EXCEEDED, ..]) = (first, packet) {
+            // Repeating such a publish would end every connection.
+            self.state.borrow_mut().sent.retain(|_, (_, packet)| packet.first() == Some(&PUBREL));
+        }
         events.push(match (first, packet) {
             (PINGRESP, []) => return Some(()),
-            (CONNACK, [_, 0, ..]) => Event::Opened,
-            (SUBACK, [.., 1]) => Event::Done(0),
+            (CONNACK, [is_present, 0, ..]) => {
+                if self.has_session && *is_present == 0 {
+                    record("fate: a stored session is lost", &self.id);
+                }
+                self.state.borrow().sent.values().for_each(|(_, packet)| output.extend(packet));
+                Event::Opened
+            }
+            (SUBACK, [.., 1 | 2]) => Event::Done(0),
             (CONNACK, [_, reason @ FAILURE..=u8::MAX, ..])
             | (SUBACK, [.., reason @ FAILURE..=u8::MAX])
-            | (DISCONNECT, [reason, ..]) => closed(*reason),
-            (PUBACK, [high, low, rest @ ..]) => {
-                let numbers = vec![self.unconfirmed.remove(&u16::from_be_bytes([*high, *low]))?];
-                Event::Confirmed { numbers, is_accepted: matches!(rest, [] | [0 | NO_SUBSCRIBERS, ..]) }
+            | (DISCONNECT, [reason, ..]) => {
+                Event::Closed { code: None, text: format!("reason code {reason:#x}") }
             }
-            _ if first & 0xF0 == PUBLISH => delivery(first & 0x0F, packet)?,
+            (PUBACK | PUBREC | PUBREL | PUBCOMP, [high, low, rest @ ..]) => {
+                let (id, reason) = (u16::from_be_bytes([*high, *low]), rest.first().copied().unwrap_or(0));
+                return self.on_answer(first, id, reason, output, events);
+            }
+            _ if first & 0xF0 == PUBLISH => return self.on_publish(first & 0x0F, packet, output, events),
             _ => return None,
         });
         Some(())
@@ -140,21 +260,29 @@ impl Mqtt {
 impl Codec for Mqtt {
     fn open(&mut self, output: &mut Vec<u8>) {
         let keep_alive = if self.profile.has_heartbeats { HEARTBEAT_SECONDS } else { 0 };
-        let (flags, properties): (u8, &[u8]) = match self.profile.session {
-            Some(_) => (WITH_LOGIN, &[SESSION_EXPIRY, 0xFF, 0xFF, 0xFF, 0xFF]),
-            None => (WITH_LOGIN | CLEAN_START, &[]),
-        };
+        let is_clean = self.profile.session.is_none() || Bug::SessionDiscarded.is_planted();
+        let expiry: &[u8] =
+            if self.profile.session.is_some() { &[SESSION_EXPIRY, 0xFF, 0xFF, 0xFF, 0xFF] } else { &[] };
+        let will = WILL_WITH_QOS_1 | if Bug::WillNotRetained.is_planted() { 0 } else { WILL_RETAIN };
+        let flags =
+            WITH_LOGIN | if is_clean { CLEAN_START } else { 0 } | self.will.as_ref().map_or(0, |_| will);
         let mut packet = Vec::new();
         put_text("MQTT", &mut packet);
         packet.extend([5, flags]);
         packet.extend(keep_alive.to_be_bytes());
-        put_counted(&[properties], &mut packet);
-        [&self.id, self.profile.user.name(), User::PASSWORD].iter().for_each(|it| put_text(it, &mut packet));
+        put_counted(&[expiry], &mut packet);
+        put_text(&self.id, &mut packet);
+        if let Some((topic, body)) = &self.will {
+            put_counted(&[], &mut packet);
+            put_text(topic, &mut packet);
+            put_text(body, &mut packet);
+        }
+        [self.profile.user.name(), User::PASSWORD].iter().for_each(|it| put_text(it, &mut packet));
         write(CONNECT, &[&packet], output);
     }
 
     fn can_publish(&mut self, _: (&str, &str), _: &mut Vec<u8>) -> bool {
-        self.unconfirmed.len() < IN_FLIGHT
+        self.state.borrow().sent.len() < IN_FLIGHT
     }
 
     fn send(&mut self, command: Command<'_>, output: &mut Vec<u8>) -> bool {
@@ -164,23 +292,23 @@ impl Codec for Mqtt {
                 self.publish(number, message, route.1, body, output);
             }
             Command::Settle { tag, outcome: Outcome::Consumed } => {
-                write(PUBACK, &[&tag.parse::<u16>().unwrap_or_default().to_be_bytes()], output);
+                output.extend(answer(PUBACK, tag.parse().unwrap_or_default()));
             }
             Command::Declare(queue) => {
                 let mut filter = Vec::new();
                 put_text(&topic(queue.pattern.as_deref().unwrap_or_default()), &mut filter);
-                // An identifier that no publish has, no properties, and QoS 1.
-                write(SUBSCRIBE, &[&[0xFF, 0xFF, 0], &filter, &[1]], output);
+                // An identifier that no publish has, no properties, and the QoS.
+                write(SUBSCRIBE, &[&[0xFF, 0xFF, 0], &filter, &[1 + u8::from(queue.has_qos_2)]], output);
             }
             _ => return false,
         }
         true
     }
 
-    fn receive(&mut self, input: &[u8], _: &mut Vec<u8>, events: &mut Vec<Event>) -> Checked<usize> {
+    fn receive(&mut self, input: &[u8], output: &mut Vec<u8>, events: &mut Vec<Event>) -> Checked<usize> {
         let Some((first, rest)) = input.split_first() else { return Ok(0) };
         let Some((packet, rest)) = split_counted(rest) else { return Ok(0) };
-        if self.on_packet(*first, packet, events).is_none() {
+        if self.on_packet(*first, packet, output, events).is_none() {
             let detail = format_args!("{first:#x} {:x?}", &packet[..packet.len().min(40)]);
             return violation("content: an MQTT client cannot decode what it receives", detail);
         }

@@ -1,11 +1,10 @@
 //! What a client can say and hear, in any protocol.
 
 use crate::model::{Message, Outcome};
-use crate::plan::Queue;
+use crate::plan::{Queue, Start};
 use crate::report::Checked;
 
 pub const HEARTBEAT_SECONDS: u16 = 10;
-pub const DELAY_HEADER: &str = "x-opt-delivery-delay";
 pub const ID_HEADER: &str = "x-deduplication-header";
 
 /// All commands from `Declare` on are answered with [`Event::Done`].
@@ -32,11 +31,25 @@ pub enum Command<'a> {
         prefetch: u16,
         acknowledges: bool,
     },
+    /// Consumes from a stream.
+    Read {
+        consumer: usize,
+        queue: &'a str,
+        start: Start,
+    },
     Commit,
     Rollback,
     /// Does nothing, on the channel that publishes.
     RoundTrip,
     OpenChannels(u16),
+}
+
+/// What only the client of AMQP 0-9-1 reports of a delivery.
+#[derive(Debug, Default)]
+pub struct Details {
+    pub key: Option<String>,
+    /// The position in a stream.
+    pub offset: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -54,6 +67,7 @@ pub enum Event {
         consumer: usize,
         tag: String,
         is_flagged: bool,
+        details: Details,
         body: Vec<u8>,
     },
     Cancelled {

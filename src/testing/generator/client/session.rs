@@ -4,12 +4,13 @@ use super::amqp_0_9_1::Amqp091;
 use super::amqp_0_10::Amqp010;
 use super::amqp_1_0::Amqp10;
 use super::mqtt::Mqtt;
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
+use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS};
 use super::stomp::Stomp;
 use super::{Socket, Task};
-use crate::model::{Address, Consumer, Delivery, Model, Outcome, Status};
+use crate::bug::Bug;
+use crate::model::{Address, Consumer, Delivery, Model, Outcome, Reader, Status, status_topic};
 use crate::oracle::order::Order;
-use crate::oracle::{access, content, fate};
+use crate::oracle::{access, content, fate, streams};
 use crate::os;
 use crate::plan::{Batch, Profile, Protocol, Publishing, Settling};
 use crate::report::{Checked, note, reach, violation};
@@ -39,6 +40,7 @@ pub struct Session {
     /// The messages without confirms since the last round trip.
     unanswered: Vec<usize>,
     next_heartbeat: u64,
+    last_publish: u64,
     order: Order,
 }
 
@@ -50,8 +52,10 @@ impl Session {
             Protocol::Amqp010 => Box::new(Amqp010::new(profile, connection)),
             Protocol::Amqp10 => Box::new(Amqp10::new(profile)),
             Protocol::Mqtt => {
-                let queue = profile.session.map(|queue| &*model.queues[queue].queue.name);
-                Box::new(Mqtt::new(profile, connection, queue))
+                let will = status(profile)
+                    .map(|(batch, address)| model.publish(connection, &batch, address, os::now()));
+                model.connections[connection].will = will;
+                Box::new(Mqtt::new(connection, model))
             }
             Protocol::Stomp => Box::new(Stomp::new(profile)),
         };
@@ -70,6 +74,7 @@ impl Session {
             unconfirmed: 0,
             unanswered: Vec::new(),
             next_heartbeat: 0,
+            last_publish: 0,
             order: Order::default(),
         }
     }
@@ -79,7 +84,11 @@ impl Session {
     }
 
     pub fn is_waiting(&self) -> bool {
-        self.request.is_some() || self.unconfirmed > 0 || !self.socket.output.is_empty()
+        self.request.is_some() || self.unconfirmed > 0 || self.has_unsent_bytes()
+    }
+
+    pub fn has_unsent_bytes(&self) -> bool {
+        !self.socket.output.is_empty()
     }
 
     pub fn has_ended(&self) -> bool {
@@ -88,7 +97,11 @@ impl Session {
 
     /// Returns whether any bytes have moved, other than its own heartbeats.
     pub fn run(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) -> Checked<bool> {
+        let was_open = self.is_open;
         let mut has_moved = self.socket.take_woken() && self.receive(model)?;
+        if let Some((batch, _)) = status(self.profile).filter(|_| self.is_open && !was_open) {
+            tasks.push_front(Task::Publish(batch));
+        }
         while !self.has_ended() {
             while self.is_open
                 && self.request.is_none()
@@ -120,12 +133,20 @@ impl Session {
         // The client closes its socket at an error, so it settles nothing that it has read together with one.
         self.is_closed =
             self.socket.has_ended || events.iter().any(|event| matches!(event, Event::Closed { .. }));
+        if Bug::DeliveriesReversed.is_planted()
+            && events.iter().all(|it| matches!(it, Event::Delivered { .. }))
+        {
+            events.reverse();
+        }
         events.into_iter().try_for_each(|event| self.on_event(event, model))?;
         Ok(has_read)
     }
 
     fn can_begin(&mut self, task: &Task, model: &Model) -> bool {
         let Task::Publish(batch) = task else { return true };
+        if batch.is_paced && self.last_publish == os::now() {
+            return false;
+        }
         next_address(batch, model)
             .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
     }
@@ -135,7 +156,9 @@ impl Session {
             Task::Publish(batch) => return self.publish(batch, tasks, model),
             Task::Commit | Task::Rollback if self.profile.publishing != Publishing::Transactions => return,
             Task::Commit | Task::Rollback => {
-                std::mem::take(&mut model.connections[self.connection].uncommitted)
+                let messages = std::mem::take(&mut model.connections[self.connection].uncommitted);
+                model.commits.extend(matches!(task, Task::Commit).then(|| messages.clone()));
+                messages
             }
             Task::RoundTrip => std::mem::take(&mut self.unanswered),
             Task::Purge(queue) => {
@@ -150,11 +173,16 @@ impl Session {
                     .for_each(|it| it.settling = settling);
             }
             Task::Consume { queue, settling, .. } => {
-                model.connections[self.connection].consumers.push(Consumer {
+                model.connections[self.connection].consumers.push(Consumer::new(queue, settling, None));
+                Vec::new()
+            }
+            Task::Read { queue, start } => {
+                let reader = Some(Reader { start, next: None, count: 0 });
+                model.connections[self.connection].consumers.push(Consumer::new(
                     queue,
-                    settling,
-                    is_active: false,
-                });
+                    Settling::Acknowledge,
+                    reader,
+                ));
                 Vec::new()
             }
             Task::OpenChannels(count) => {
@@ -163,25 +191,7 @@ impl Session {
             }
             Task::Declare(_) | Task::Count(_) => Vec::new(),
         };
-        let name = |queue: usize| &*model.queues[queue].queue.name;
-        let command = match task {
-            Task::Declare(queue) => Command::Declare(&model.queues[queue].queue),
-            Task::Count(queue) => Command::Count(name(queue)),
-            Task::Purge(queue) => Command::Purge(name(queue)),
-            Task::Consume { queue, prefetch, settling } => {
-                let consumer = model.connections[self.connection].consumers.len() - 1;
-                Command::Consume {
-                    consumer,
-                    queue: name(queue),
-                    prefetch,
-                    acknowledges: settling != Settling::Automatic,
-                }
-            }
-            Task::Commit => Command::Commit,
-            Task::Rollback => Command::Rollback,
-            Task::RoundTrip | Task::Publish(_) => Command::RoundTrip,
-            Task::OpenChannels(count) => Command::OpenChannels(count),
-        };
+        let command = command(&task, model, self.connection);
         if self.codec.send(command, &mut self.socket.output) {
             note(format_args!("connection {} asks {task:?}", self.connection));
             self.request = Some(Request { task, messages, was_revoked: model.is_revoked(self.profile.user) });
@@ -197,7 +207,7 @@ impl Session {
             return;
         }
         let address = next_address(&batch, model);
-        batch.count -= 1;
+        (batch.count, self.last_publish) = (batch.count - 1, os::now());
         if let Some(address) = address {
             let number = model.publish(self.connection, &batch, address, os::now());
             let message = &model.messages[number];
@@ -205,7 +215,7 @@ impl Session {
             self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
             match self.profile.publishing {
                 Publishing::Plain => self.unanswered.push(number),
-                Publishing::Confirms => self.unconfirmed += 1,
+                Publishing::Confirms | Publishing::ExactlyOnce => self.unconfirmed += 1,
                 Publishing::Transactions => model.connections[self.connection].uncommitted.push(number),
             }
         }
@@ -217,10 +227,12 @@ impl Session {
             note(format_args!("connection {} hears {event:?}", self.connection));
         }
         match event {
-            Event::Opened => self.is_open = true,
+            Event::Opened => (self.is_open, model.connections[self.connection].has_opened) = (true, true),
             Event::Done(count) => return self.on_answer(count, model),
             Event::Confirmed { numbers, is_accepted } => {
-                self.unconfirmed -= numbers.len();
+                // An MQTT client also finishes the publishes of its earlier connections.
+                self.unconfirmed -=
+                    numbers.iter().filter(|it| model.messages[**it].connection == self.connection).count();
                 reach(format!("confirm: {is_accepted}"));
                 for number in numbers {
                     let status = if is_accepted { Status::Confirmed } else { after_nack(model, number) };
@@ -233,8 +245,14 @@ impl Session {
                 fate::check_return(model, number);
                 model.messages[number].status = Status::Void("it was returned");
             }
-            Event::Delivered { consumer, tag, is_flagged, body } => {
-                return self.on_delivery(consumer, &tag, is_flagged, &body, model);
+            Event::Delivered { consumer, tag, is_flagged, details: Details { offset, key }, body } => {
+                let number = content::identify(model, &body)?;
+                self.on_delivery(consumer, &tag, is_flagged, number, model)?;
+                key.iter()
+                    .for_each(|key| content::check_key(model, number, (self.connection, consumer), key));
+                offset
+                    .into_iter()
+                    .for_each(|it| streams::check_read(model, (self.connection, consumer), it, number));
             }
             Event::Cancelled { consumer } => {
                 let Consumer { queue, is_active, .. } =
@@ -263,7 +281,7 @@ impl Session {
             Task::Declare(queue) => model.queues[queue].is_declared = true,
             Task::Count(_) => self.count = Some(count),
             Task::Purge(queue) => model.end_purge(queue, &messages),
-            Task::Consume { .. } => {
+            Task::Consume { .. } | Task::Read { .. } => {
                 model.connections[self.connection]
                     .consumers
                     .last_mut()
@@ -283,10 +301,10 @@ impl Session {
         consumer: usize,
         tag: &str,
         is_flagged: bool,
-        body: &[u8],
+        number: usize,
         model: &mut Model,
     ) -> Checked {
-        let (connection, number) = (self.connection, content::identify(model, body)?);
+        let connection = self.connection;
         let consumer = model.connections[connection].consumers.get(consumer);
         let is_routed = |it: &&Consumer| model.messages[number].entry(model.source(it.queue)).is_some();
         let Some(&Consumer { queue, settling, .. }) = consumer.filter(is_routed) else {
@@ -304,7 +322,7 @@ impl Session {
         note(format_args!(
             "connection {connection} gets message {number} from queue {queue}, flagged {is_flagged}: {outcome:?}"
         ));
-        if !is_settled && outcome != Outcome::Held {
+        if !is_settled && outcome != Outcome::Held && !Bug::AcksForgotten.is_planted() {
             self.codec.send(Command::Settle { tag, outcome }, &mut self.socket.output);
         }
         let (at, source) = (os::now(), model.source(queue));
@@ -313,38 +331,71 @@ impl Session {
         if !is_flagged {
             self.order.check(model, number, queue);
         }
-        let delivery = Delivery { connection, at, is_flagged, is_dead_letter: queue != source, outcome };
+        let delivery = Delivery { connection, at, is_flagged, queue, outcome };
         model.messages[number].entry_mut(source).into_iter().for_each(|it| it.deliveries.push(delivery));
         Ok(())
     }
 }
 
+/// The command for a task. A new consumer is the last one of the connection.
+fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> {
+    let name = |queue: usize| &*model.queues[queue].queue.name;
+    let consumer = model.connections[connection].consumers.len().saturating_sub(1);
+    match *task {
+        Task::Declare(queue) => Command::Declare(&model.queues[queue].queue),
+        Task::Count(queue) => Command::Count(name(queue)),
+        Task::Purge(queue) => Command::Purge(name(queue)),
+        Task::Consume { queue, prefetch, settling } => Command::Consume {
+            consumer,
+            queue: name(queue),
+            prefetch,
+            acknowledges: settling != Settling::Automatic,
+        },
+        Task::Read { queue, start } => Command::Read { consumer, queue: name(queue), start },
+        Task::Commit => Command::Commit,
+        Task::Rollback => Command::Rollback,
+        Task::RoundTrip | Task::Publish(_) => Command::RoundTrip,
+        Task::OpenChannels(count) => Command::OpenChannels(count),
+    }
+}
+
+/// The retained message with which a client says that it is connected, or its will that it has gone.
+fn status(profile: Profile) -> Option<(Batch, Address)> {
+    let topic = status_topic(profile.session.filter(|_| profile.has_will)?);
+    let batch =
+        Batch { topic: Some(topic.clone()), count: 1, size: 8, is_retained: true, ..Batch::default() };
+    Some((batch, Address::Topic(topic)))
+}
+
 /// Where the next message of a batch goes. One for a queue whose declaration was refused is skipped.
 fn next_address(batch: &Batch, model: &Model) -> Option<Address> {
-    let queue = batch.queues[batch.count.checked_sub(1)? as usize % batch.queues.len()];
-    batch
-        .topic
-        .clone()
-        .map(Address::Topic)
-        .or(model.queues[queue].is_declared.then_some(Address::Queue(queue)))
+    let left = batch.count.checked_sub(1)? as usize;
+    match batch.topic.clone() {
+        Some(key) if batch.is_held => Some(Address::Delayed(key)),
+        Some(key) => Some(Address::Topic(key)),
+        None => Some(batch.queues[left % batch.queues.len()])
+            .filter(|it| model.queues[*it].is_declared)
+            .map(Address::Queue),
+    }
 }
 
 /// A nacked message may be in its other queues, in a queue of another node, or among the dead letters.
 fn after_nack(model: &Model, number: usize) -> Status {
     match &model.messages[number].entries[..] {
-        [entry] if !model.is_cluster && !model.queues[entry.queue].dead_letters_refusals() => {
+        [entry]
+            if !model.is_cluster
+                && !model.messages[number].is_retained
+                && !model.queues[entry.queue].dead_letters_refusals() =>
+        {
             Status::Void("it was nacked")
         }
         _ => Status::Unknown,
     }
 }
 
-/// A message that is void stays so: a confirm follows the return of an unroutable message.
 fn set_status(model: &mut Model, numbers: &[usize], status: Status) {
     for number in numbers {
-        let message = &mut model.messages[*number];
-        if !matches!(message.status, Status::Void(_)) {
-            message.status = status;
-        }
+        model.messages[*number].accept(status);
+        model.messages[*number].confirmed_at = (status == Status::Confirmed).then(os::now);
     }
 }

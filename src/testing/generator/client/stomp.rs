@@ -1,10 +1,10 @@
 //! A STOMP 1.2 client. Receipts are its confirms.
 
-use super::protocol::{Codec, Command, DELAY_HEADER, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use crate::draw::settings::KEY_HEADER;
 use crate::model::Outcome;
 use crate::plan::{Profile, Publishing, User};
 use crate::report::{Checked, violation};
-use crate::settings::KEY_HEADER;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The header of a frame that is answered with [`Event::Done`].
@@ -23,7 +23,11 @@ fn write(command: &str, headers: &str, body: &[u8], output: &mut Vec<u8>) {
 }
 
 fn destination((exchange, key): (&str, &str)) -> String {
-    let kind = if exchange.is_empty() { "amq/queue" } else { "topic" };
+    let kind = match exchange {
+        "" => "amq/queue".to_owned(),
+        "amq.topic" => "topic".to_owned(),
+        other => format!("exchange/{other}"),
+    };
     format!("destination:/{kind}/{}\n", utf8_percent_encode(key, NON_ALPHANUMERIC))
 }
 
@@ -46,6 +50,7 @@ fn event(head: &str, body: &[u8]) -> Option<Event> {
             consumer: header(head, "subscription")?.parse().ok()?,
             tag: header(head, "ack").unwrap_or_default().to_owned(),
             is_flagged: header(head, "redelivered")?.parse().ok()?,
+            details: Default::default(),
             body: body.to_vec(),
         },
         "ERROR" => Event::Closed { code: None, text: header(head, "message")?.to_owned() },
@@ -90,12 +95,15 @@ impl Codec for Stomp {
                     + &format!(
                         "{KEY_HEADER}:{key}\n{ID_HEADER}:{key}\npersistent:{persistent}\ncontent-length:{length}\n"
                     );
+                headers.extend(message.time_to_live.map(|time| format!("expiration:{time}\n")));
                 if message.delay > 0 {
-                    headers += &format!("{DELAY_HEADER}:{}\n", message.delay);
+                    headers += &format!("{}:{}\n", message.delay_header(), message.delay);
                 }
                 match self.profile.publishing {
                     Publishing::Plain => {}
-                    Publishing::Confirms => headers += &format!("receipt:{number}\n"),
+                    Publishing::Confirms | Publishing::ExactlyOnce => {
+                        headers += &format!("receipt:{number}\n")
+                    }
                     Publishing::Transactions => {
                         self.begin(output);
                         headers += IN_TRANSACTION;
@@ -120,9 +128,7 @@ impl Codec for Stomp {
                 write("BEGIN", "transaction:empty\n", &[], output);
                 write("ABORT", &["transaction:empty\n", ANSWERED].concat(), &[], output);
             }
-            Command::Declare(_) | Command::Count(_) | Command::Purge(_) | Command::OpenChannels(_) => {
-                return false;
-            }
+            _ => return false,
         }
         true
     }

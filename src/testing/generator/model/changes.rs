@@ -1,12 +1,11 @@
 //! The effects of an operator's actions. An action that is refused has none, and neither has a dry run.
 
 use super::queue::Promise;
-use super::{Address, Certainty, Entry, Model, Status};
-use crate::plan::{Action, Settings};
+use super::{Address, Certainty, Connection, Entry, Model, Status};
+use crate::plan::Action;
 
 const EXCHANGE: &str = "x-dead-letter-exchange";
-/// The settings by which a queue removes waiting messages.
-const LIMITS: [&str; 3] = ["x-max-length", "x-max-length-bytes", "x-message-ttl"];
+const LIMITS: [&str; 2] = ["x-max-length", "x-max-length-bytes"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
@@ -32,8 +31,10 @@ pub struct Change<'a> {
     preview: Option<Preview>,
     was_bound: Certainty,
     paused_since: Option<usize>,
+    was_bridged: bool,
     ready: Vec<usize>,
-    promise: Option<Promise>,
+    /// The number of messages so far, if the model knows that the queue loses none of them without the change.
+    known: Option<usize>,
 }
 
 impl Model {
@@ -44,28 +45,39 @@ impl Model {
         action: &'a Action,
         preview: Option<Preview>,
     ) -> Change<'a> {
-        let is_known = !LIMITS.iter().any(|name| self.queues[queue].has(name))
-            && self.entries(queue).all(|(_, message, _)| message.status == Status::Confirmed);
-        let (ready, messages) = (self.ready(queue), self.messages.len());
-        let promise = preview.filter(|_| is_known).map(|Preview { losses, .. }| Promise { losses, messages });
+        // A preview announces only the losses that its change adds.
+        let state = &self.queues[queue];
+        let may_expire =
+            state.has("x-message-ttl") || self.entries(queue).any(|(_, it, _)| it.time_to_live.is_some());
+        let is_routed = |number| state.routed_since.is_some_and(|first| number >= first);
+        let is_known = !LIMITS.iter().any(|name| state.has(name))
+            && self
+                .entries(queue)
+                .all(|(number, it, _)| it.status == Status::Confirmed && (!may_expire || is_routed(number)));
+        let (source, ready, known) =
+            (self.source(queue), self.ready(queue), is_known.then_some(self.messages.len()));
         let state = &mut self.queues[queue];
-        let (was_bound, paused_since) = (state.is_bound, state.paused_since);
+        let (was_bound, paused_since, was_bridged) = (state.is_bound, state.paused_since, state.is_bridged);
         state.is_changing = true;
         match action {
             Action::Bind | Action::Unbind => self.doubt_binding(queue),
+            Action::Bridge => state.is_bridged = true,
+            Action::Get => state.gets += 1,
+            Action::Move => self.queues[source].was_moved = true,
             Action::Resume => state.paused_since = None,
-            Action::CloseConnections => self.connections.iter_mut().for_each(|it| it.is_doubtful = true),
+            Action::CloseConnections => self.connections.iter_mut().for_each(Connection::doubt),
             _ => {}
         }
-        Change { queue, action, preview, was_bound, paused_since, ready, promise }
+        Change { queue, action, preview, was_bound, paused_since, was_bridged, ready, known }
     }
 
     /// The messages that the broker has not routed yet may meet either state of the binding.
     fn doubt_binding(&mut self, queue: usize) {
         let state = &mut self.queues[queue];
         state.is_bound = Certainty::Maybe;
-        for message in self.messages.iter_mut().filter(|message| message.status == Status::Unknown) {
-            if matches!(&message.address, Address::Topic(key) if state.matches(key)) {
+        for message in &mut self.messages {
+            let is_open = message.status == Status::Unknown || matches!(message.address, Address::Delayed(_));
+            if is_open && message.address.topic().is_some_and(|key| state.matches(key)) {
                 match message.entry_mut(queue) {
                     Some(entry) => entry.excuse = Some(Entry::REBOUND),
                     None => message.entries.push(Entry::new(queue, Some(Entry::REBOUND))),
@@ -74,19 +86,25 @@ impl Model {
         }
     }
 
-    pub fn end_change(&mut self, change: Change<'_>, answer: Answer) {
+    /// `losses` is what the response has reported.
+    pub fn end_change(&mut self, change: Change<'_>, answer: Answer, losses: Option<u64>) {
         let (queue, messages, source) = (change.queue, self.messages.len(), self.source(change.queue));
         let (state, is_done) = (&mut self.queues[queue], answer == Answer::Done);
         state.is_changing = false;
+        if answer != Answer::Refused && change.action.changes_settings() {
+            let losses = change.preview.map(|preview| preview.losses).or(losses);
+            state.promise = change.known.zip(losses).map(|(messages, losses)| Promise { losses, messages });
+        }
         match change.action {
             _ if answer == Answer::Refused => {
                 (state.is_bound, state.paused_since) = (change.was_bound, change.paused_since);
+                state.is_bridged = change.was_bridged;
             }
-            Action::SetPolicy { is_operator: true, settings } => self.change_settings(&change, settings),
+            Action::SetPolicy { is_operator: true, settings } => self.queues[queue].add_settings(settings),
             Action::SetPolicy { settings, .. } => {
                 let has_route = settings.contains_key(EXCHANGE) && (is_done || state.routes[1]);
                 self.change_route(queue, 1, has_route);
-                self.change_settings(&change, settings);
+                self.queues[queue].add_settings(settings);
             }
             Action::DeletePolicy { is_operator: false } => self.change_route(queue, 1, false),
             Action::Update(settings) => {
@@ -94,7 +112,7 @@ impl Model {
                     let has_route = !exchange.is_null() && (is_done || state.routes[0]);
                     self.change_route(queue, 0, has_route);
                 }
-                self.change_settings(&change, settings);
+                self.queues[queue].add_settings(settings);
             }
             Action::Purge | Action::Discard if !is_done => self.begin_purge(queue),
             Action::Purge | Action::Discard => {
@@ -109,21 +127,15 @@ impl Model {
             Action::Bind if is_done => state.is_bound = Certainty::Yes,
             Action::Unbind if is_done => state.is_bound = Certainty::No,
             Action::Pause if is_done => _ = state.paused_since.get_or_insert(messages),
+            Action::Bridge if queue != source => self.queues[source].retries += 1,
             Action::Retry | Action::Move => self.queues[source].retries += 1,
             _ => {}
         }
     }
 
-    fn change_settings(&mut self, change: &Change<'_>, settings: &Settings) {
-        let state = &mut self.queues[change.queue];
-        state.promise = change.promise;
-        state.add_settings(settings);
-    }
-
     fn change_route(&mut self, queue: usize, origin: usize, has_route: bool) {
         let state = &mut self.queues[queue];
         state.routes[origin] = has_route;
-        state.promise = None;
         let since = state.routed_since.unwrap_or(self.messages.len());
         state.routed_since = state.routes.contains(&true).then_some(since);
     }

@@ -5,6 +5,8 @@ pub enum Address {
     Queue(usize),
     /// A routing key of `amq.topic`.
     Topic(String),
+    /// The same, after a delayed exchange.
+    Delayed(String),
 }
 
 /// What a publisher knows about its message.
@@ -28,11 +30,34 @@ pub struct Message {
     pub is_persistent: bool,
     pub sent_at: u64,
     pub delay: u64,
+    pub time_to_live: Option<u64>,
+    pub is_retained: bool,
     pub status: Status,
+    pub confirmed_at: Option<u64>,
     pub entries: Vec<Entry>,
 }
 
+impl Address {
+    pub fn topic(&self) -> Option<&str> {
+        match self {
+            Address::Queue(_) => None,
+            Address::Topic(key) | Address::Delayed(key) => Some(key),
+        }
+    }
+}
+
 impl Message {
+    pub fn delay_header(&self) -> &'static str {
+        if matches!(self.address, Address::Delayed(_)) { "x-delay" } else { "x-opt-delivery-delay" }
+    }
+
+    /// A message that is void stays so: a confirm follows the return of an unroutable message.
+    pub fn accept(&mut self, status: Status) {
+        if !matches!(self.status, Status::Void(_)) {
+            self.status = status;
+        }
+    }
+
     pub fn entry(&self, queue: usize) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.queue == queue)
     }
@@ -61,12 +86,12 @@ impl Entry {
         Entry { queue, excuse, is_purged: false, deliveries: Vec::new() }
     }
 
-    /// Whether a consumer has taken it for good.
     pub fn is_consumed(&self) -> bool {
-        let is_final = |it: &Delivery| {
-            it.outcome == Outcome::Consumed || (it.outcome == Outcome::Rejected && it.is_dead_letter)
-        };
-        self.deliveries.iter().any(is_final)
+        self.deliveries.iter().any(|it| it.outcome == Outcome::Consumed)
+    }
+
+    pub fn deliveries_from(&self, queue: usize) -> impl Iterator<Item = &Delivery> {
+        self.deliveries.iter().filter(move |it| it.queue == queue)
     }
 }
 
@@ -75,7 +100,8 @@ pub struct Delivery {
     pub connection: usize,
     pub at: u64,
     pub is_flagged: bool,
-    pub is_dead_letter: bool,
+    /// The entry's queue, or one for its dead letters.
+    pub queue: usize,
     pub outcome: Outcome,
 }
 

@@ -2,40 +2,30 @@
 //!
 //! - `message`: a message, and its entry in each queue.
 //! - `queue`: a queue, with all settings that it may have had.
+//! - `connection`: a connection and its consumers.
+//! - `faults`: what faults allow.
 //! - `changes`: the effects of an operator's actions.
 
 mod changes;
+mod connection;
+mod faults;
 mod message;
 mod queue;
 
 pub use changes::{Answer, Preview};
+pub use connection::{Connection, Consumer, Reader};
 pub use message::{Address, Delivery, Entry, Message, Outcome, Status};
 pub use queue::{Certainty, QueueState};
 
-use crate::plan::{Batch, Profile, Protocol, Publishing, Role, Settling, User};
+use crate::plan::{Batch, DELAYED_EXCHANGE, Profile, Protocol, Publishing, Role, User};
+use std::ops::Range;
 
 /// What the model allows for delays in the network and in timers, in milliseconds.
 pub const TOLERANCE: u64 = 1_000;
 
-#[derive(Debug)]
-pub struct Connection {
-    pub profile: Profile,
-    /// Whether it has ended, or may have ended without its client knowing.
-    pub is_doubtful: bool,
-    pub has_ended: bool,
-    pub is_blocked: bool,
-    pub leaked_channels: u64,
-    pub consumers: Vec<Consumer>,
-    /// The messages that it has published in its open transaction.
-    pub uncommitted: Vec<usize>,
-}
-
-#[derive(Debug)]
-pub struct Consumer {
-    pub queue: usize,
-    pub settling: Settling,
-    /// Whether the broker has accepted it, and has not cancelled it.
-    pub is_active: bool,
+/// The routing key of the retained status of an MQTT session.
+pub fn status_topic(session: usize) -> String {
+    format!("status.{session}")
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +37,8 @@ pub struct Model {
     pub connections: Vec<Connection>,
     /// Whether the revocation for [`User::Contractor`] has been answered. `None` until it is requested.
     pub revocation: Option<bool>,
+    /// Whether the contractor still has an entry for the virtual host.
+    pub keeps_entry: bool,
     /// The number of messages that were sent before the revocation was answered.
     pub sent_before_revocation: usize,
     /// The node whose connections may end, until its fault does.
@@ -57,41 +49,48 @@ pub struct Model {
     pub has_failed_over: bool,
     /// Whether the clock of a node has been wrong.
     pub has_wrong_clock: bool,
+    /// Whether the virtual host may have a limit on bytes.
+    pub has_quota: bool,
+    /// Whether the last queue has been drained.
+    pub is_drained: bool,
+    /// The times of the faults.
+    pub faults: Vec<Range<u64>>,
+    /// The messages of each commit that was sent.
+    pub commits: Vec<Vec<usize>>,
 }
 
 impl Model {
-    pub fn connect(&mut self, profile: Profile) -> usize {
-        // A stored session delivers without being asked.
-        let consumer = |queue| Consumer { queue, settling: Settling::Acknowledge, is_active: false };
-        self.connections.push(Connection {
-            profile,
-            is_doubtful: self.doubted_node == Some(profile.node),
-            has_ended: false,
-            is_blocked: false,
-            leaked_channels: 0,
-            consumers: profile.session.map(consumer).into_iter().collect(),
-            uncommitted: Vec::new(),
-        });
-        self.connections.len() - 1
+    pub fn new(is_cluster: bool) -> Model {
+        Model { is_cluster, keeps_entry: true, ..Model::default() }
     }
 
-    /// Whether no process has crashed, and no leader has had a reason to change.
-    pub fn is_undisturbed(&self) -> bool {
-        !self.has_crashed && !self.has_failed_over
+    pub fn connect(&mut self, profile: Profile) -> usize {
+        self.connections.push(Connection::new(profile, self.doubted_node == Some(profile.node)));
+        self.connections.len() - 1
     }
 
     /// Whether the user certainly has no permissions.
     pub fn is_revoked(&self, user: User) -> bool {
-        user == User::Contractor && self.revocation == Some(true)
+        matches!(user, User::Stranger | User::Remote)
+            || (user == User::Contractor && self.revocation == Some(true))
     }
 
     /// The queue to which the messages of this one were published.
     pub fn source(&self, queue: usize) -> usize {
-        if let Role::DeadLetters { source } = self.queues[queue].queue.role { source } else { queue }
+        if let Role::DeadLetters { source } = self.queues[queue].queue.role {
+            self.source(source)
+        } else {
+            queue
+        }
     }
 
     pub fn dead_letter_queue(&self, source: usize) -> Option<usize> {
         self.queues.iter().position(|it| it.queue.role == Role::DeadLetters { source })
+    }
+
+    /// A queue, and those that take its dead letters one after the other.
+    pub fn chain(&self, queue: usize) -> impl Iterator<Item = usize> {
+        std::iter::successors(Some(queue), |it| self.dead_letter_queue(*it))
     }
 
     /// The exchange and the routing key of an address.
@@ -99,6 +98,7 @@ impl Model {
         match address {
             Address::Queue(queue) => ("", &self.queues[*queue].queue.name),
             Address::Topic(key) => ("amq.topic", key),
+            Address::Delayed(key) => (DELAYED_EXCHANGE, key),
         }
     }
 
@@ -110,7 +110,7 @@ impl Model {
         let entries = self.queues.iter().enumerate().filter_map(|(queue, state)| {
             let is_routed = match &address {
                 Address::Queue(target) if *target == queue => Certainty::Yes,
-                Address::Topic(key) if state.matches(key) => state.is_bound,
+                Address::Topic(key) | Address::Delayed(key) if state.matches(key) => state.is_bound,
                 _ => Certainty::No,
             };
             let excuse = (is_routed == Certainty::Maybe).then_some(Entry::REBOUND);
@@ -118,18 +118,22 @@ impl Model {
                 .then(|| Entry::new(queue, excuse.or((state.open_purges > 0).then_some(Entry::PURGED))))
         });
         let entries = entries.collect();
+        self.connections[connection].has_published = true;
         self.messages.push(Message {
             connection,
             address,
             size: batch.size,
             key: if batch.keys == 0 { 1_000 + number as u64 } else { number as u64 % batch.keys },
             is_persistent: if protocol == Protocol::Mqtt {
-                publishing == Publishing::Confirms
+                publishing != Publishing::Plain
             } else {
                 batch.is_persistent
             },
             sent_at: now,
             delay: batch.delay,
+            time_to_live: (batch.time_to_live > 0).then_some(batch.time_to_live),
+            is_retained: batch.is_retained,
+            confirmed_at: None,
             status: if is_forbidden {
                 Status::Void("its publisher had no permission")
             } else {
@@ -178,7 +182,10 @@ impl Model {
     }
 
     fn note_purged(&mut self, queue: usize, ready: &[usize]) {
-        if self.all_consumers(queue).next().is_none() && self.dead_letter_queue(queue).is_none() {
+        if self.all_consumers(queue).next().is_none()
+            && !self.queues[queue].is_stream()
+            && self.dead_letter_queue(queue).is_none()
+        {
             for number in ready {
                 self.messages[*number].entry_mut(queue).into_iter().for_each(|it| it.is_purged = true);
             }
@@ -187,28 +194,41 @@ impl Model {
 
     pub fn end_connection(&mut self, number: usize) {
         let connection = &mut self.connections[number];
-        (connection.is_doubtful, connection.has_ended, connection.is_blocked) = (true, true, false);
+        connection.doubt();
+        (connection.has_ended, connection.is_blocked) = (true, false);
         for message in std::mem::take(&mut connection.uncommitted) {
             self.messages[message].status = Status::Void("its transaction was never committed");
         }
     }
 
-    /// Notes that the connections of a node may end.
-    pub fn doubt_node(&mut self, node: usize) {
-        self.doubted_node = Some(node);
-        self.connections.iter_mut().filter(|it| it.profile.node == node).for_each(|it| it.is_doubtful = true);
+    /// Returns whether the delayed exchange has messages with more than this delay, and then excuses all of its messages.
+    pub fn purge_delayed_exchange(&mut self, longest: u64) -> bool {
+        let is_held = |message: &Message| matches!(message.address, Address::Delayed(_));
+        let is_needed = self.messages.iter().any(|message| is_held(message) && message.delay > longest);
+        self.excuse("purged from the delayed exchange", |_, message, _| is_needed && is_held(message));
+        is_needed
     }
 
-    /// Notes that a single broker has lost what was only in its memory.
-    pub fn crash(&mut self) {
-        self.has_crashed = true;
-        // The queues for dead letters are classic ones.
-        let stores_all = |queue: usize| {
-            self.queues[queue].had("x-queue-type", "quorum") && self.dead_letter_queue(queue).is_none()
-        };
-        let stores_all: Vec<_> = (0..self.queues.len()).map(stores_all).collect();
-        self.excuse("transient", |_, message, queue| !message.is_persistent && !stores_all[queue]);
-        self.excuse("not confirmed before a crash", |_, message, _| message.status != Status::Confirmed);
+    /// A stream must deliver its messages to the last reader too.
+    pub fn forget_reads(&mut self, queue: usize) {
+        let entries = self.messages.iter_mut().filter_map(|message| message.entry_mut(queue));
+        for entry in entries.filter(|_| self.queues[queue].is_stream()) {
+            entry.deliveries.iter_mut().for_each(|delivery| delivery.outcome = Outcome::Held);
+        }
+    }
+
+    /// A commit without an answer counts as confirmed if one of its messages was delivered.
+    pub fn end_run(&mut self) {
+        self.is_drained = true;
+        for commit in std::mem::take(&mut self.commits) {
+            // A queue may dead-letter a message that it refuses.
+            let is_stored = |entry: &Entry| {
+                !entry.deliveries.is_empty() && !self.queues[entry.queue].dead_letters_refusals()
+            };
+            if commit.iter().any(|number| self.messages[*number].entries.iter().any(is_stored)) {
+                commit.iter().for_each(|number| self.messages[*number].accept(Status::Confirmed));
+            }
+        }
     }
 
     /// The consumers that a queue may ever have had, with their connections.
@@ -222,7 +242,7 @@ impl Model {
     /// The consumers of a queue that are certainly there, with their connections.
     pub fn consumers(&self, queue: usize) -> impl Iterator<Item = (usize, &Consumer)> {
         self.all_consumers(queue)
-            .filter(|(number, it)| it.is_active && !self.connections[*number].is_doubtful)
+            .filter(|(number, it)| it.is_active && !self.connections[*number].is_doubtful())
     }
 
     /// Lets unused queues expire.

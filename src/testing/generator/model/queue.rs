@@ -1,7 +1,11 @@
 //! A queue, with all settings that it may have had. The model does not decide which of them applied to a message.
 
+use crate::client::SessionState;
 use crate::plan::{Queue, Settings};
 use serde_json::Value;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Certainty {
@@ -33,6 +37,20 @@ pub struct QueueState {
     pub paused_since: Option<usize>,
     /// How often its dead letters were sent back.
     pub retries: usize,
+    /// Whether an operator may have moved messages into it.
+    pub was_moved: bool,
+    /// How often an operator has got messages and requeued them.
+    pub gets: u64,
+    /// Whether a bridge may have moved its messages to the queue for its dead letters.
+    pub is_bridged: bool,
+    /// The messages of a stream by their offsets.
+    pub offsets: BTreeMap<u64, usize>,
+    /// The highest offset that a stream may have stored for its named readers.
+    pub stored_offset: u64,
+    /// When one of them first acknowledged a message.
+    pub first_stored_at: Option<u64>,
+    /// What the client of an MQTT session keeps between its connections.
+    pub client_state: Rc<RefCell<SessionState>>,
     pub promise: Option<Promise>,
     /// Whether a node of one of its consumers has stood still briefly.
     pub had_paused_consumer: bool,
@@ -55,6 +73,13 @@ impl QueueState {
             routed_since: has_route.then_some(0),
             paused_since: None,
             retries: 0,
+            was_moved: false,
+            gets: 0,
+            is_bridged: false,
+            offsets: BTreeMap::new(),
+            stored_offset: 0,
+            first_stored_at: None,
+            client_state: Rc::default(),
             promise: None,
             had_paused_consumer: false,
             routes: [has_route, false],
@@ -86,6 +111,15 @@ impl QueueState {
         self.values(name).filter_map(Value::as_u64).min()
     }
 
+    /// The value of an argument that nothing has changed.
+    pub fn fixed(&self, name: &'static str) -> Option<u64> {
+        self.queue.arguments.get(name).filter(|_| self.values(name).count() == 1)?.as_u64()
+    }
+
+    pub fn is_stream(&self) -> bool {
+        self.queue.is_stream()
+    }
+
     pub fn may_drop_head(&self) -> bool {
         !self.queue.arguments.contains_key("x-overflow")
             || self.values("x-overflow").any(|value| value.is_null() || value == "drop-head")
@@ -93,6 +127,17 @@ impl QueueState {
 
     pub fn may_reject(&self) -> bool {
         self.had("x-overflow", "reject-publish") || self.dead_letters_refusals()
+    }
+
+    /// Whether it may refuse a message even while it is empty.
+    pub fn may_never_accept(&self) -> bool {
+        self.may_reject() && (self.least("x-max-length") == Some(0) || self.has("x-max-length-bytes"))
+    }
+
+    /// Whether its dead letters certainly wait until their target takes them.
+    pub fn keeps_dead_letters(&self) -> bool {
+        let name = "x-dead-letter-strategy";
+        self.queue.arguments.contains_key(name) && self.values(name).all(|value| value == "at-least-once")
     }
 
     pub fn dead_letters_refusals(&self) -> bool {

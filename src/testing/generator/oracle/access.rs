@@ -7,16 +7,30 @@ use crate::plan::{Action, Order, Profile, User};
 use crate::report::{Checked, reach, violation};
 
 pub fn check_success(task: &Task, was_revoked: bool) -> Checked {
-    if was_revoked && matches!(task, Task::Consume { .. } | Task::Purge(_)) {
+    if was_revoked && matches!(task, Task::Consume { .. } | Task::Read { .. } | Task::Purge(_)) {
         return violation("access: a request succeeds after a revocation", format_args!("{task:?}"));
     }
     Ok(())
 }
 
-/// The reader has the tag `management`, and may read every queue.
-pub fn check_action(order: &Order, status: u16) -> Checked {
-    let is_permitted = order.user == User::Administrator
-        || matches!(order.action, Action::Purge | Action::Discard | Action::Browse | Action::Get);
+/// The reader has the tag `management`, and may read every queue. The contractor has the tag `policymaker`.
+pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
+    let is_permitted = match (order.user, &order.action) {
+        (User::Administrator, _) => true,
+        (User::Reader, action) => {
+            matches!(action, Action::Purge | Action::Discard | Action::Browse | Action::Get)
+        }
+        (_, Action::SetPolicy { is_operator: true, .. } | Action::DeletePolicy { is_operator: true }) => {
+            false
+        }
+        (_, Action::CloseConnections) => false,
+        // A policymaker needs only an entry for the virtual host.
+        (User::Contractor, Action::SetPolicy { .. } | Action::DeletePolicy { .. }) if model.keeps_entry => {
+            true
+        }
+        (User::Contractor, _) if model.revocation == Some(false) => return Ok(()),
+        (user, _) => !model.is_revoked(user),
+    };
     let detail = format_args!("{status} for {order:?}");
     match status {
         200..300 if !is_permitted => violation("access: an action succeeds without a permission", detail),
@@ -40,10 +54,12 @@ pub fn check_delivery(model: &Model, user: User, message: usize) -> Checked {
 pub fn check_refusal(model: &Model, profile: Profile, code: Option<u16>, text: &str) -> Checked {
     let Profile { protocol, user, .. } = profile;
     reach(code.map_or(format!("refusal: {protocol:?}"), |code| format!("refusal: {code}")));
-    let is_limited = user == User::Reader || (user == User::Contractor && model.revocation.is_some());
+    let is_limited = user != User::Administrator && (user != User::Contractor || model.revocation.is_some());
     match code {
         Some(403 | 530) if !is_limited => violation("access: a permitted request is forbidden", text),
-        Some(501..=505) => violation("content: the broker rejects a valid frame", text),
+        Some(501..=505) if user != User::Remote => {
+            violation("content: the broker rejects a valid frame", text)
+        }
         _ => Ok(()),
     }
 }

@@ -1,7 +1,7 @@
-//! Content: a delivery has exactly the body that was published.
+//! Content: a delivery has exactly the body that was published, and its routing key.
 
 use crate::model::Model;
-use crate::report::{Checked, violation};
+use crate::report::{Checked, record, violation};
 
 /// The body of a message: its number, again and again.
 pub fn body(number: usize, size: u64) -> Vec<u8> {
@@ -24,4 +24,14 @@ pub fn identify(model: &Model, received: &[u8]) -> Checked<usize> {
         },
         Ok,
     )
+}
+
+/// A retry restores the routing key. A dead letter may have another one, and so may a message after a move or a bridge.
+pub fn check_key(model: &Model, number: usize, (connection, consumer): (usize, usize), key: &str) {
+    let queue = model.connections[connection].consumers[consumer].queue;
+    let is_rerouted =
+        model.queues[queue].was_moved || model.chain(queue).any(|it| model.queues[it].is_bridged);
+    if queue == model.source(queue) && !is_rerouted && key != model.route(&model.messages[number].address).1 {
+        record("content: a routing key has changed", format_args!("message {number} has {key:?}"));
+    }
 }

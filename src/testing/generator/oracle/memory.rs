@@ -1,35 +1,50 @@
 //! Memory: the heap of a process stays within its limit. A real process would be killed otherwise.
 
 use crate::client::Client;
-use crate::model::Entry;
+use crate::model::{Entry, Message};
 use crate::plan::MIB;
 use crate::report::{Checked, violation};
 use crate::world::World;
 
 /// About what a channel takes.
 const CHANNEL_BYTES: u64 = 500;
+const CROWD: usize = 20;
+
+/// The likely cause, so that a known failure hides no other one.
+fn describe(world: &World, node: usize, limit: u64) -> &'static str {
+    let model = &world.model;
+    let passes_on = |entry: &Entry| model.queues[entry.queue].has("x-dead-letter-exchange");
+    let is_wanted = |entry: &Entry| {
+        let is_read = |queue| model.all_consumers(queue).next().is_some() || model.queues[queue].is_bridged;
+        !entry.is_consumed() && (passes_on(entry) || model.chain(entry.queue).any(is_read))
+    };
+    let large = || model.messages.iter().filter(|it| it.size >= limit / 16);
+    let channels: u64 =
+        model.connections.iter().filter(|it| !it.has_ended).map(|it| it.leaked_channels).sum();
+    let is_opening = world.clients.iter().any(Client::is_opening_channels);
+    let has_entry =
+        |message: &Message, is_meant: &dyn Fn(&Entry) -> bool| message.entries.iter().any(is_meant);
+    if model.is_cluster && large().any(|it| it.entries.len() > 1) {
+        "by a large message for several replicated queues"
+    } else if !is_opening && large().any(|it| has_entry(it, &is_wanted)) {
+        "while a large message is delivered"
+    } else if is_opening || channels * CHANNEL_BYTES > limit / 3 * 2 {
+        "by leaked channels"
+    } else if model.connections.iter().filter(|it| it.has_published).count() >= CROWD {
+        "by many publishers"
+    } else if world.site.is_disk_full(node) && model.messages.iter().any(|it| has_entry(it, &passes_on)) {
+        "by dead letters at a full disk"
+    } else {
+        "for another reason"
+    }
+}
 
 pub fn check(world: &World) -> Checked {
     let limit = world.plan.memory_mib * MIB;
-    let Some((node, peak)) =
-        world.nodes.iter().map(|node| node.memory().1).enumerate().find(|(_, peak)| *peak > limit)
-    else {
-        return Ok(());
-    };
-    let model = &world.model;
-    let is_wanted = |entry: &Entry| !entry.is_consumed() && model.all_consumers(entry.queue).next().is_some();
-    let channels: u64 =
-        model.connections.iter().filter(|it| !it.has_ended).map(|it| it.leaked_channels).sum();
-    let wants_large =
-        model.messages.iter().any(|it| it.size >= limit / 8 && it.entries.iter().any(is_wanted));
-    let is_opening = world.clients.iter().any(Client::is_opening_channels);
-    let activity = match (is_opening, wants_large) {
-        (false, true) => "while a large message is delivered",
-        _ if is_opening || channels * CHANNEL_BYTES > limit / 3 * 2 => "by leaked channels",
-        _ => "for another reason",
-    };
+    let mut peaks = (0..world.plan.nodes).map(|node| (node, world.site.peak_memory(node)));
+    let Some((node, peak)) = peaks.find(|(_, peak)| *peak > limit) else { return Ok(()) };
     violation(
-        format!("memory: the limit is exceeded {activity}"),
+        format!("memory: the limit is exceeded {}", describe(world, node, limit)),
         format_args!("node {node} has used {peak} bytes"),
     )
 }

@@ -1,15 +1,20 @@
-//! The oracles. `access`, `content`, `memory` and `order` judge each event. The others run after the last step:
+//! The oracles. `access`, `content`, `memory`, `order` and `streams` judge each event, and `census` the state between two
+//! steps. The others run after the last step:
 //!
 //! - `truth` judges the broker while the last fault and the stalled clients are still there.
-//! - `progress` then heals everything and drains the queues.
-//! - `fate` accounts for every message.
+//! - `progress` then heals everything, lets `wills` judge the retained messages, and drains the queues.
+//! - `fate` accounts for every message, with the rules of `reasons`.
 //! - `reports` compares the losses with the broker's counts and previews.
 
 pub mod access;
+pub mod census;
 pub mod content;
 pub mod fate;
 pub mod memory;
 pub mod order;
 pub mod progress;
+mod reasons;
 pub mod reports;
+pub mod streams;
 pub mod truth;
+mod wills;

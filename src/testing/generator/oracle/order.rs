@@ -16,6 +16,8 @@ impl Order {
     pub fn check(&mut self, model: &Model, number: usize, queue: usize) {
         let (message, state) = (&model.messages[number], &model.queues[queue]);
         if message.delay > 0
+            || model.connections[message.connection].will == Some(number)
+            || state.is_stream()
             || model.dead_letter_queue(model.source(queue)).is_some()
             || REORDERING.iter().any(|name| state.has(name))
             || model.all_consumers(queue).count() > 1

@@ -2,8 +2,9 @@
 //! and every alarm ends.
 
 use super::truth::{self, Finding};
+use super::wills;
 use crate::client::{Client, Task};
-use crate::plan::{Action, Order, Profile, Settling, User};
+use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Settling, Start, User};
 use crate::report::{Checked, violation};
 use crate::world::World;
 use serde_json::Value;
@@ -15,14 +16,17 @@ const RETRY: u64 = 1_000;
 /// The longest delay that the oracle waits for, in milliseconds.
 const SHORT_DELAY: u64 = 10_000;
 
-/// Stops the misbehaviour of the clients. Those that are blocked in a transaction try to commit it. Idle connections stay.
+/// Stops the misbehaviour of the clients. Those that are blocked in a transaction try to commit it. Idle connections stay,
+/// and so do consumers without acknowledgements, because their end would excuse any loss.
 fn calm_clients(world: &mut World) {
     for client in &mut world.clients {
-        let consumes =
-            client.connection().is_some_and(|it| !world.model.connections[it].consumers.is_empty());
+        let is_harmless = client.connection().map(|it| &world.model.connections[it]).is_none_or(|it| {
+            let is_working = !it.is_doubtful() && !client.is_waiting();
+            it.consumers.iter().all(|consumer| consumer.settling == Settling::Automatic && is_working)
+        });
         client.is_stalled = false;
         client.tasks.clear();
-        if consumes {
+        if !is_harmless {
             client.leave(&mut world.model);
         } else if client.connection().is_some() {
             client.tasks.push_back(Task::Commit);
@@ -48,6 +52,7 @@ struct Drain {
 
 impl Drain {
     fn new(world: &mut World, queue: usize) -> Drain {
+        world.model.forget_reads(queue);
         let node = world.healthy_node();
         let consumer = world.add_client(Profile::for_queue(node, queue, &world.plan.queues[queue]), []);
         Drain { queue, consumer, operator: world.add_client(Profile::administrator(node), []) }
@@ -71,34 +76,70 @@ impl Drain {
         let (queue, name) = (self.queue, &*world.plan.queues[self.queue].name);
         let Some(listed) = listed.iter().find(|queue| queue["name"] == name) else { return Ok(true) };
         self.release(world, listed["state"] == "paused")?;
-        let consumer = &mut world.clients[self.consumer];
+        let (consumer, is_stream) =
+            (&mut world.clients[self.consumer], world.model.queues[queue].is_stream());
         if !consumer.is_waiting() && consumer.connection().is_none() {
-            consumer.tasks.push_back(Task::Consume { queue, prefetch: 100, settling: Settling::Acknowledge });
+            let consume = Task::Consume { queue, prefetch: 100, settling: Settling::Acknowledge };
+            consumer.tasks.push_back(if is_stream {
+                Task::Read { queue, start: Start::First }
+            } else {
+                consume
+            });
         }
         if !world.clients[self.operator].is_waiting() {
             world.clients[self.operator].tasks.push_back(Task::Count(queue));
         }
         world.settle()?;
         let (consumer, operator) = (&world.clients[self.consumer], &world.clients[self.operator]);
-        Ok(consumer.connection().is_some() && !operator.is_waiting() && operator.count() == Some(0))
+        let Some(connection) = consumer.connection() else { return Ok(false) };
+        let readers = world.model.connections[connection].consumers.iter().filter_map(|it| it.reader);
+        let read: u64 = readers.map(|reader| reader.count).sum();
+        let may_keep =
+            world.model.dead_letter_queue(queue).is_none_or(|it| world.model.queues[it].may_never_accept());
+        let is_passed_on = may_keep
+            || world.model.queues[queue].routed_since.is_none()
+            || listed["messages_dlx"].as_u64().unwrap_or(0) == 0;
+        Ok(is_passed_on
+            && !operator.is_waiting()
+            && operator.count().is_some_and(|count| u64::from(count) <= read))
     }
 
-    /// No consumer frees the space of messages that are due tomorrow, so the operator has to purge them.
-    fn purge_long_delays(&self, world: &mut World) {
-        if world.model.entries(self.queue).any(|(_, message, _)| message.delay > SHORT_DELAY) {
-            world.clients[self.operator].tasks.push_back(Task::Purge(self.queue));
+    /// No consumer frees the space of a stream, or of messages that are due tomorrow.
+    fn discard_what_stays(&self, world: &mut World) -> Checked {
+        let (user, node, queue) = (User::Administrator, world.healthy_node(), self.queue);
+        if world.model.queues[queue].is_stream() {
+            world.administer(&Order { user, node, queue, action: Action::Delete })?;
+        } else if world.model.entries(queue).any(|(_, message, _)| message.delay > SHORT_DELAY) {
+            world.clients[self.operator].tasks.push_back(Task::Purge(queue));
         }
+        Ok(())
     }
 }
 
-fn describe_stop(world: &World, findings: &[Finding]) -> &'static str {
+fn purge_delayed_exchange(world: &mut World) -> Checked {
+    if world.model.purge_delayed_exchange(SHORT_DELAY) {
+        let request = format!("DELETE /api/queues/%2F/amq.delayed.{DELAYED_EXCHANGE}/contents");
+        world.http_as(User::Administrator, world.healthy_node(), &request, "")?;
+    }
+    Ok(())
+}
+
+fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'static str {
     let has = |code| truth::has(findings, code);
+    let has_expired_messages = |queue: usize| {
+        let (model, state) = (&world.model, &world.model.queues[queue]);
+        let mut waiting = model.entries(model.source(queue)).filter(|(.., entry)| !entry.is_consumed());
+        state.has("x-dead-letter-exchange")
+            && waiting.any(|(_, it, _)| it.time_to_live.is_some() || state.has("x-message-ttl"))
+    };
     if has("memory_alarm") && world.has_open_transaction() {
         "progress: an open transaction keeps the memory alarm on"
+    } else if has("disk_alarm") && queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0)) {
+        "progress: dead letters wait for the disk space that they occupy"
+    } else if has("disk_alarm") && (0..world.model.queues.len()).any(has_expired_messages) {
+        "progress: expired messages that wait for disk space stop the consumers"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
-    } else if has("disk_alarm") && has("dead_letter_exchange") {
-        "progress: dead letters wait for the disk space that they occupy"
     } else if has("disk_alarm") {
         "progress: a disk alarm does not end"
     } else if findings.iter().any(Finding::is_critical) {
@@ -111,15 +152,28 @@ fn describe_stop(world: &World, findings: &[Finding]) -> &'static str {
 /// Heals and drains everything.
 pub fn check_recovery(world: &mut World) -> Checked {
     world.heal()?;
+    // The acknowledgements so far become certain.
+    world.run_until(2 * RETRY, |_| false)?;
     calm_clients(world);
     world.wait_until_ready()?;
+    // A bridge would keep what its target refuses.
+    for queue in 0..world.model.queues.len() {
+        if world.model.queues[queue].is_bridged {
+            let (user, node) = (User::Administrator, world.healthy_node());
+            world.administer(&Order { user, node, queue, action: Action::DeleteBridge })?;
+        }
+    }
+    if !world.model.has_quota && !world.has_alarm()? {
+        wills::check(world)?;
+    }
     let drains: Vec<Drain> = (0..world.plan.queues.len()).map(|queue| Drain::new(world, queue)).collect();
     let short = world.model.messages.iter().filter(|message| (1..=SHORT_DELAY).contains(&message.delay));
     let delay = short.map(|message| message.delay + RETRY).max().unwrap_or(0);
     let (end, mut drained_since) = (world.now() + RECOVERY, None);
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());
-        let listed: Vec<Value> = world.get(world.healthy_node(), "/api/queues?columns=name,state")?;
+        let listed: Vec<Value> =
+            world.get(world.healthy_node(), "/api/queues?columns=name,state,messages_dlx")?;
         for drain in &drains {
             is_drained &= drain.run(world, &listed)?;
         }
@@ -127,7 +181,8 @@ pub fn check_recovery(world: &mut World) -> Checked {
         close_leaking_connections(world);
         let findings = truth::findings(world)?;
         if is_drained && truth::has(&findings, "disk_alarm") {
-            drains.iter().for_each(|drain| drain.purge_long_delays(world));
+            drains.iter().try_for_each(|drain| drain.discard_what_stays(world))?;
+            purge_delayed_exchange(world)?;
         }
         let is_idle = is_drained && !world.clients.iter().any(Client::is_waiting);
         if is_idle && deliveries == world.deliveries() && !findings.iter().any(Finding::is_critical) {
@@ -139,7 +194,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
             let waiting: Vec<_> =
                 world.clients.iter().filter(|it| it.is_waiting()).map(Client::connection).collect();
             return violation(
-                describe_stop(world, &findings),
+                describe_stop(world, &findings, &listed),
                 format_args!("connections {waiting:?} wait, {findings:?}"),
             );
         } else {

@@ -40,8 +40,20 @@ impl Finding {
 
 /// The findings that a node without a fault reports.
 pub fn findings(world: &mut World) -> Checked<Vec<Finding>> {
-    let findings: Vec<Finding> = world.get(world.healthy_node(), "/api/findings")?;
+    findings_of(world, world.healthy_node())
+}
+
+pub fn findings_of(world: &mut World, node: usize) -> Checked<Vec<Finding>> {
+    if world.is_rabbitmq {
+        return Ok(Vec::new());
+    }
+    let mut findings: Vec<Finding> = world.get(node, "/api/findings")?;
     findings.iter().for_each(|finding| reach(format!("finding: {}", finding.code)));
+    // It reports an event, which the plan has asked for.
+    let is_chosen = world.model.queues.iter().any(|it| it.queue.role != Role::Work && it.may_reject());
+    findings.retain(|finding| !is_chosen || finding.code != "dead_letters_lost");
+    // Every plan has the user `stranger`.
+    findings.retain(|finding| finding.code != "no_permissions");
     Ok(findings)
 }
 
@@ -51,16 +63,19 @@ pub fn has(findings: &[Finding], code: &str) -> bool {
 
 /// Judges the state that the steps have left.
 pub fn check_under_faults(world: &mut World) -> Checked {
-    if world.fault.is_some() {
+    if world.fault.is_some() && world.model.is_cluster {
         check_majority_serves(world)?;
     }
     check_stops_are_explained(world)?;
-    check_hung_consumers(world)
+    if world.is_simulated { check_hung_consumers(world) } else { Ok(()) }
 }
 
 /// A drained cluster whose queues could not survive another failure is not healthy.
 pub fn check_redundancy(world: &mut World) -> Checked {
-    if world.forgotten.is_none() || !world.model.queues.iter().any(|it| it.is_declared && !it.may_be_gone) {
+    if world.forgotten.is_none()
+        || !world.is_simulated
+        || !world.model.queues.iter().any(|it| it.is_declared && !it.may_be_gone)
+    {
         return Ok(());
     }
     world.run_until(WARNED_AFTER, |_| false)?;
@@ -77,15 +92,8 @@ pub fn check_redundancy(world: &mut World) -> Checked {
 fn check_majority_serves(world: &mut World) -> Checked {
     let queues = (0..world.plan.queues.len()).filter(|it| world.plan.queues[*it].role == Role::Work);
     let queues: Vec<usize> = queues.collect();
-    let batch = Batch {
-        count: queues.len() as u64,
-        queues,
-        topic: None,
-        size: 5_000,
-        is_persistent: true,
-        delay: 0,
-        keys: 0,
-    };
+    let batch =
+        Batch { count: queues.len() as u64, queues, size: 5_000, is_persistent: true, ..Batch::default() };
     let probe = world.add_client(Profile::administrator(world.healthy_node()), [Task::Publish(batch)]);
     if world.run_until(LASTING, |world| !world.clients[probe].is_waiting())? {
         return Ok(());
@@ -105,18 +113,23 @@ fn check_majority_serves(world: &mut World) -> Checked {
 /// The most bytes that the journal may still need.
 fn live_bytes(model: &Model) -> u64 {
     let is_gone = |entry: &&Entry| {
+        let is_stream = model.queues[entry.queue].is_stream();
         let is_heard = |connection: usize| {
-            !model.connections[connection].is_doubtful && !model.connections[connection].is_blocked
+            !model.connections[connection].is_doubtful() && !model.connections[connection].is_blocked
         };
         entry.is_purged
-            || entry.deliveries.iter().any(|it| it.outcome == Outcome::Consumed && is_heard(it.connection))
+            || !is_stream
+                && entry
+                    .deliveries
+                    .iter()
+                    .any(|it| it.outcome == Outcome::Consumed && is_heard(it.connection))
     };
     let live = |entries: &[Entry]| entries.iter().filter(|entry| !is_gone(entry)).count() as u64;
     model.messages.iter().map(|message| live(&message.entries) * (message.size + RECORD_BYTES)).sum()
 }
 
 fn check_stops_are_explained(world: &mut World) -> Checked {
-    let faulty = world.fault.map(|(node, _)| node);
+    let faulty = world.fault.map(|(node, _)| node).filter(|_| world.model.is_cluster);
     let waits = |client: &Client| client.is_waiting() && Some(client.profile.node) != faulty;
     let has_alarm = has(&findings(world)?, "disk_alarm");
     if world.run_until(LASTING, |world| !has_alarm && !world.clients.iter().any(waits))? {
@@ -133,24 +146,49 @@ fn check_stops_are_explained(world: &mut World) -> Checked {
         && !findings.iter().any(Finding::is_critical)
         && world.quiet_for() > LASTING / 2
     {
-        let cause = if matches!(world.fault, Some((_, Fault::WrongMtu))) { " after a wrong MTU" } else { "" };
+        let cause = match world.fault {
+            Some((_, Fault::WrongMtu)) => " after a wrong MTU",
+            _ if world.clients.iter().filter(|it| it.is_stalled && it.has_unsent_bytes()).count() > 1 => {
+                " behind stalled publishers"
+            }
+            _ => "",
+        };
         let detail = format_args!("connection {:?}, {findings:?}", client.connection());
         record(format!("truth: a lasting stop{cause} has no critical finding"), detail);
     }
     Ok(())
 }
 
+/// The broker ends the connection of a client that has gone, even if it has blocked it.
+pub fn check_departures(world: &mut World) -> Checked {
+    if !world.has_alarm()? {
+        return Ok(());
+    }
+    let node = world.healthy_node();
+    let blocked = world.clients.iter_mut().filter(|it| it.is_waiting() && it.profile.node == node);
+    blocked.for_each(|client| client.leave(&mut world.model));
+    world.run_until(LASTING, |_| false)?;
+    let listed: Vec<serde_json::Value> = world.get(node, "/api/connections?columns=name")?;
+    let open = world.model.connections.iter().filter(|it| !it.has_ended && it.profile.node == node).count();
+    if listed.len() > open && !world.model.queues.iter().any(|it| it.is_bridged) {
+        record("truth: a client has gone, and its connection stays", format_args!("{listed:?}, not {open}"));
+    }
+    Ok(())
+}
+
 /// A queue whose messages a consumer hoards.
 fn hoarded_queue(model: &Model) -> Option<usize> {
-    (0..model.queues.len()).filter(|queue| !model.queues[*queue].may_time_out()).find(|queue| {
-        model.consumers(*queue).filter(|(_, it)| it.settling == Settling::Never).any(|(connection, _)| {
-            let held = model
-                .entries(*queue)
-                .filter_map(|(.., entry)| entry.deliveries.last())
-                .filter(|it| !it.is_dead_letter);
-            held.filter(|it| it.connection == connection && it.outcome == Outcome::Held).count() >= HOARD
+    (0..model.queues.len())
+        .filter(|queue| !model.queues[*queue].may_time_out() && !model.queues[*queue].is_stream())
+        .find(|queue| {
+            model.consumers(*queue).filter(|(_, it)| it.settling == Settling::Never).any(|(connection, _)| {
+                let held = model
+                    .entries(*queue)
+                    .filter_map(|(.., entry)| entry.deliveries.last())
+                    .filter(|it| it.queue == *queue);
+                held.filter(|it| it.connection == connection && it.outcome == Outcome::Held).count() >= HOARD
+            })
         })
-    })
 }
 
 fn check_hung_consumers(world: &mut World) -> Checked {

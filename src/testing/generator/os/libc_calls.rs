@@ -5,8 +5,10 @@
 
 use fairlead_journal::backend::simulated::Random;
 use libc::{c_int, c_uint, c_void, clockid_t, timespec};
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Instant;
 
 const MILLISECOND: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MILLISECOND;
@@ -33,7 +35,12 @@ pub fn simulate(seed: u64) {
 
 /// The true time, in milliseconds since the start of the plan.
 pub fn now() -> u64 {
-    NOW.load(Relaxed) / MILLISECOND
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    if IS_SIMULATED.load(Relaxed) {
+        NOW.load(Relaxed) / MILLISECOND
+    } else {
+        START.elapsed().as_millis() as u64
+    }
 }
 
 pub fn advance_to(milliseconds: u64) {

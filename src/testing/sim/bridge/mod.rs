@@ -2,6 +2,7 @@
 //! them to the other one, while either broker loses power and either connection is cut. In the end, the target must have
 //! every message that the source has confirmed. Odd seeds use origin ids, and then it must have no message twice.
 
+mod machine;
 mod network;
 
 use crate::Ran;
@@ -9,7 +10,6 @@ use crate::oracle::{Checked, violated};
 use crate::plan::Plan;
 use crate::trace::Trace;
 
-use crate::machine::{Machine, number_of, numbered_body, poll};
 use fairlead_bridge::Route;
 use fairlead_bridge::ends::LocalEnd;
 use fairlead_bridge::pump::end::{End, Event, Request};
@@ -19,6 +19,7 @@ use fairlead_engine::{ClockHand, DeclaredHost, Settings};
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::{Body, MessageView, Origin, Time};
+use machine::{Machine, number_of, numbered_body, poll};
 use network::Network;
 use std::collections::BTreeSet;
 use std::sync::Arc;

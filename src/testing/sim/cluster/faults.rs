@@ -81,16 +81,6 @@ impl World {
         }
     }
 
-    /// Pauses a node, or cuts one or all of its links.
-    pub fn silence(&mut self, node: usize) {
-        let other = (node + 1) % self.plan.nodes;
-        match self.random.below(4) {
-            0 => self.cut("cut", |from, to| [(from, to), (to, from)].contains(&(node, other))),
-            1 => self.cut("partition", |from, to| from == node || to == node),
-            _ => self.pause(node),
-        }
-    }
-
     fn pause(&mut self, node: usize) {
         self.machines[node].process.iter_mut().for_each(|process| process.paused = true);
         self.add_fault("pause", Fault::Paused(node));

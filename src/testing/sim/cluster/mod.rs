@@ -4,7 +4,6 @@
 mod bug;
 mod client;
 pub mod damage;
-pub mod devices;
 mod drills;
 mod faults;
 mod machine;

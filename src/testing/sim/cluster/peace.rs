@@ -6,7 +6,6 @@ use super::client::branches::xid;
 use super::client::{Ask, Client, Context};
 use super::model::{queue_name, queue_named};
 use super::replacement::is_settled;
-use super::runtime::MAX_CLOCK_OFFSET;
 use super::watch::replicas::expect_repairs;
 use super::world::{World, pick};
 use crate::oracle::cluster::{kept, placed, tokens};
@@ -22,21 +21,11 @@ const STEADY: u64 = 1_500;
 
 impl World {
     /// Let time pass until something holds.
-    pub fn wait_for(&mut self, holds: impl FnMut(&mut World) -> Checked) -> Checked {
-        self.wait_within(TIMEOUT, holds)
-    }
-
-    /// Waits for the effect of a stored deadline. It is absolute, so a process with a slower clock reaches it later than
-    /// the process that has set it.
-    pub fn wait_for_deadline(&mut self, holds: impl FnMut(&mut World) -> Checked) -> Checked {
-        self.wait_within(TIMEOUT + MAX_CLOCK_OFFSET, holds)
-    }
-
-    fn wait_within(&mut self, timeout: u64, mut holds: impl FnMut(&mut World) -> Checked) -> Checked {
+    pub fn wait_for(&mut self, mut holds: impl FnMut(&mut World) -> Checked) -> Checked {
         let began = self.witness.time.now();
         while let Err(violation) = holds(self) {
             let waited = self.witness.time.now() - began;
-            if waited > timeout {
+            if waited > TIMEOUT {
                 return Err(violation);
             }
             self.pass((waited / 8).clamp(4, 100))?;

@@ -1,7 +1,6 @@
 //! One seed's cluster: its machines, network and clients, and the loop that advances time.
 
 use super::client::{Client, Context};
-use super::devices::{self, Fleet};
 use super::faults::Fault;
 use super::machine::{Exit, Machine, Process};
 use super::model::Model;
@@ -37,8 +36,6 @@ pub(crate) struct World {
     pub machines: Vec<Machine>,
     pub clients: BTreeMap<u64, Client>,
     pub last_client: u64,
-    /// The MQTT and STOMP clients, in the scenario of `devices`.
-    pub(super) fleet: Option<Fleet>,
     pub model: Model,
     /// Faults in force, with the times at which they end.
     pub faults: Vec<(u64, Fault)>,
@@ -59,7 +56,6 @@ impl World {
             network: Arc::new(Mutex::new(network)),
             clients: BTreeMap::new(),
             last_client: 0,
-            fleet: None,
             replacement: None,
             members: plan.founders,
             model: Model::default(),
@@ -120,8 +116,7 @@ impl World {
             self.step()?;
             let tasks = self.processes().filter_map(|(_, process)| process.next_due());
             let faults = self.faults.iter().map(|(end, _)| *end);
-            let sockets = [self.network.lock().next_due(), self.fleet.as_ref().and_then(Fleet::next_due)];
-            let next = tasks.chain(faults).chain(sockets.into_iter().flatten()).fold(end, u64::min);
+            let next = tasks.chain(faults).chain(self.network.lock().next_due()).fold(end, u64::min);
             steps = if next > time.now() { 0 } else { steps + 1 };
             time.advance_to(next);
             if time.now() == end {
@@ -154,7 +149,7 @@ impl World {
             }
             self.publish_to_new_bindings()?;
         }
-        devices::step(self)
+        Ok(())
     }
 
     fn check_exit(&mut self, node: usize) -> Checked {

@@ -1,6 +1,6 @@
 //! Draws queue arguments and policy keys from the product's table of settings.
 
-use crate::draw::pick;
+use super::{Focus, Mix, pick};
 use crate::plan::{MIB, Settings};
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::settings::{SETTINGS, Setting, Unit, Values};
@@ -70,8 +70,45 @@ const PREREQUISITES: &[(&str, &str)] = &[
 ];
 
 /// The settings that plans may use.
-pub fn modelled() -> Vec<&'static Setting> {
+fn modelled() -> Vec<&'static Setting> {
     SETTINGS.iter().filter(|setting| MODELLED.contains(&setting.name)).collect()
+}
+
+fn named(names: &[&str]) -> Vec<&'static Setting> {
+    names.iter().copied().filter_map(Setting::of_argument).collect()
+}
+
+/// The few settings that a plan uses.
+pub(super) fn enable(mix: &Mix, random: &mut Random) -> Vec<&'static Setting> {
+    // Most applications use only the settings that remove messages, and a route for those.
+    let deaths = ["x-max-length", "x-max-length-bytes", "x-message-ttl", "x-message-ttl", "x-delivery-limit"];
+    let tables = [&modelled(), &named(&[&deaths[..], &["x-expires"]].concat())];
+    let count = random.below(if mix.focuses.is_empty() { 7 } else { 3 }) as usize;
+    let mut enabled: Vec<_> = tables.iter().cycle().take(count).map(|rows| pick(random, rows)).collect();
+    if mix.has(Focus::DeadLetters, 12, random) {
+        enabled.extend(named(&["x-dead-letter-exchange", pick(random, &deaths)]));
+        enabled.extend(named(&["x-dead-letter-strategy"]).into_iter().filter(|_| random.one_in(2)));
+    }
+    if mix.focuses.contains(&Focus::Deduplication) {
+        let kinds = [
+            "x-deduplication-window",
+            "x-deduplication-window",
+            "x-message-deduplication",
+            "x-last-value-key",
+        ];
+        enabled.extend(named(&[pick(random, &kinds)]));
+    }
+    enabled
+}
+
+/// The arguments of a queue that takes dead letters, and has a route for its own.
+pub fn for_dead_letters(queue: usize, random: &mut Random) -> Settings {
+    let name = pick(
+        random,
+        &["x-message-ttl", "x-message-ttl", "x-overflow", "x-overflow", "x-last-value-key", "x-max-priority"],
+    );
+    let used = with_prerequisites(&named(&[name, "x-dead-letter-exchange"]));
+    used.iter().map(|setting| (setting.name.to_owned(), draw_value(setting, queue, random))).collect()
 }
 
 /// The exchange for the dead letters of a queue.
@@ -80,22 +117,30 @@ pub fn dead_letter_exchange(queue: usize) -> String {
 }
 
 /// The settings, and those that they need.
-pub fn with_prerequisites(settings: &[&'static Setting]) -> Vec<&'static Setting> {
+fn with_prerequisites(settings: &[&'static Setting]) -> Vec<&'static Setting> {
     let needed =
         PREREQUISITES.iter().filter(|(prefix, _)| settings.iter().any(|it| it.name.starts_with(prefix)));
     needed.filter_map(|(_, name)| Setting::of_argument(name)).chain(settings.iter().copied()).collect()
 }
 
-/// Values for about two thirds of the enabled settings that `is_allowed` selects.
+/// Values for most of the enabled settings that `is_allowed` selects.
 pub fn draw(
     enabled: &[&'static Setting],
     queue: usize,
     is_allowed: fn(&Setting) -> bool,
     random: &mut Random,
 ) -> Settings {
-    let used: Vec<_> = enabled.iter().copied().filter(|_| !random.one_in(3)).collect();
+    let used: Vec<_> = enabled.iter().copied().filter(|_| !random.one_in(5)).collect();
     let used = with_prerequisites(&used).into_iter().filter(|setting| is_allowed(setting));
-    used.map(|setting| (setting.name.to_owned(), draw_value(setting, queue, random))).collect()
+    let mut settings: Settings =
+        used.map(|setting| (setting.name.to_owned(), draw_value(setting, queue, random))).collect();
+    // Only a quorum queue accepts this argument.
+    if settings.contains_key("x-delivery-limit")
+        && Setting::of_argument("x-queue-type").is_some_and(is_allowed)
+    {
+        settings.insert("x-queue-type".to_owned(), json!("quorum"));
+    }
+    settings
 }
 
 /// A value at one of the setting's limits, or one that matters within a plan.
@@ -109,6 +154,7 @@ fn draw_value(setting: &Setting, queue: usize, random: &mut Random) -> Value {
                 Unit::Milliseconds if setting.name == "x-expires" => [4_000, 4_000, 5_000, 60_000],
                 Unit::Milliseconds => [5_000, 5_000, 60_000, 86_400_000],
                 Unit::Bytes => [1_000, 100_000, MIB, 20 * MIB],
+                _ if setting.name == "x-delivery-limit" => [0, 0, 1, 10],
                 Unit::Messages | Unit::Other(_) => [1, 3, 10, 200],
             };
             let value = pick(random, &usual).cast_signed().clamp(least, most);
@@ -118,7 +164,7 @@ fn draw_value(setting: &Setting, queue: usize, random: &mut Random) -> Value {
         Values::Age => json!("1D"),
         Values::Text | Values::Name | Values::Names => json!(KEY_HEADER),
         Values::Flag => json!(!random.one_in(4)),
-        // The model has no streams.
+        // A stream takes hardly any other argument, so it is drawn separately.
         Values::Word(words) => {
             json!(pick(random, &words.iter().filter(|word| **word != "stream").collect::<Vec<_>>()))
         }

@@ -6,24 +6,29 @@
 mod devices;
 mod scheduler;
 
+use super::{Files, Port, configuration};
+use crate::bug::Bug;
 use crate::os::{self, Account, HEAP};
-use crate::plan::{MIB, Plan, User};
+use crate::plan::{MIB, Plan};
 use crate::report::{Checked, note, violation};
 use devices::{Uncharged, cluster_address};
 use fairlead::embedded::{Embedded, Machine};
-use fairlead_journal::backend::simulated::{Disk, Random};
+use fairlead_journal::backend::Backend;
+use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::{Keeper, Step, Writer};
 use fairlead_sim::cluster::network::{Interface, Network};
 use parking_lot::Mutex;
 use scheduler::Scheduler;
-use serde_json::json;
+use std::io::IoSlice;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
+use tokio::task::JoinHandle;
 
 /// What is added to a node's number for the addresses of its ports in the simulated network.
-pub const AMQP_PORT: usize = 100;
-pub const HTTP_PORT: usize = 200;
+const PORTS: [usize; 3] = [100, 200, 300];
+/// Milliseconds that a write may wait for space. Every later record waits too, including those that would free some.
+const BLOCKED_FOR: u64 = 20_000;
 /// How often the threads that poll do their work, in milliseconds.
 const POLL_INTERVAL: u64 = 100;
 
@@ -35,7 +40,10 @@ pub struct Node {
     disks: [Disk; 2],
     network: Arc<Mutex<Network>>,
     process: Option<Process>,
+    random: Random,
+    has_broken_disk: bool,
     pub is_paused: bool,
+    pub is_disk_hung: bool,
     /// How far its wall clock is ahead, in milliseconds.
     pub clock_error: u64,
 }
@@ -44,32 +52,16 @@ struct Process {
     scheduler: Scheduler,
     embedded: Embedded,
     journals: Vec<(Arc<Mutex<Writer>>, Keeper)>,
-    ports: [Interface; 2],
+    ports: [Interface; 3],
     account: Account,
     exit_reason: Arc<OnceLock<String>>,
     clients: u16,
     next_poll: u64,
     is_maintaining: bool,
-}
-
-/// The defaults, apart from the plan's limits and users.
-fn configuration(plan: &Plan, node: usize) -> String {
-    let mut configuration = json!({
-        "memory": {"limit": plan.memory_mib * MIB},
-        "listeners": {"busy_poll": false},
-        "authentication": {"plain_without_tls": true},
-        "users": [
-            {"name": User::Administrator.name(), "password": User::PASSWORD, "tags": ["administrator"]},
-            {"name": User::Reader.name(), "password": User::PASSWORD, "tags": ["management"], "permissions": [{"vhost": "/", "read": ".*"}]},
-        ],
-    });
-    if plan.nodes > 1 {
-        let peers: serde_json::Map<_, _> =
-            (0..plan.nodes).map(|peer| (format!("n{peer}"), json!(cluster_address(peer)))).collect();
-        configuration["cluster"] =
-            json!({"name": format!("n{node}"), "listen": cluster_address(node), "peers": peers});
-    }
-    configuration.to_string()
+    /// Since when a write of a journal has waited for space.
+    blocked_since: Option<u64>,
+    /// The task that stops it.
+    stopping: Option<JoinHandle<()>>,
 }
 
 impl Node {
@@ -77,12 +69,15 @@ impl Node {
         let volume_bytes = plan.volume_mib * MIB;
         Node {
             number,
-            configuration: configuration(plan, number),
+            configuration: configuration(plan, number, cluster_address).to_string(),
             volume_bytes,
             disks: [(); 2].map(|()| Disk::new(random.below(u64::MAX), volume_bytes)),
             network: Arc::clone(network),
             process: None,
+            random: Random::new(plan.seed + number as u64),
+            has_broken_disk: false,
             is_paused: false,
+            is_disk_hung: false,
             clock_error: 0,
         }
     }
@@ -91,15 +86,24 @@ impl Node {
         self.process.is_some()
     }
 
-    /// The heap of the process now and at its peak, in bytes.
-    pub fn memory(&self) -> (u64, u64) {
-        self.process
-            .as_ref()
-            .map_or((0, 0), |process| (HEAP.used(process.account), HEAP.peak(process.account)))
+    pub fn address(&self, port: Port) -> usize {
+        PORTS[port as usize] + self.number
+    }
+
+    /// Whether about as little is free as at a disk alarm.
+    pub fn is_disk_full(&self) -> bool {
+        self.disks[0].unused() <= self.volume_bytes / 4
+    }
+
+    /// The most heap that the process has used, in bytes.
+    pub fn peak_memory(&self) -> u64 {
+        self.process.as_ref().map_or(0, |process| HEAP.peak(process.account))
     }
 
     pub fn start(&mut self) -> Checked {
         note(format_args!("node {} starts", self.number));
+        let faults = Faults { lying_sync: Bug::SyncLies.is_planted(), ..Faults::default() };
+        self.disks.iter().for_each(|disk| disk.set_faults(faults.clone()));
         let listen = |port| Interface::listen(&self.network, port + self.number);
         let (exit_reason, account) = (Arc::new(OnceLock::new()), HEAP.open_account());
         let fatal = Arc::clone(&exit_reason);
@@ -134,7 +138,7 @@ impl Node {
             while matches!(writer.step(), Step::Durable(_)) {}
         }));
         embedded.broker.memory().set_probe(Box::new(move || Some(HEAP.used(account))));
-        let ports = [AMQP_PORT, HTTP_PORT].map(listen);
+        let ports = PORTS.map(listen);
         self.process = Some(Process {
             scheduler,
             embedded,
@@ -145,36 +149,79 @@ impl Node {
             clients: 0,
             next_poll: 0,
             is_maintaining: false,
+            blocked_since: None,
+            stopping: None,
         });
         Ok(())
     }
 
-    /// Ends the process. With a seed for torn writes, the power fails.
-    pub fn kill(&mut self, power_cut: Option<u64>) {
-        for port in [0, AMQP_PORT, HTTP_PORT] {
-            self.network.lock().end_process(port + self.number, power_cut.is_some());
+    fn end(&mut self, is_silent: bool, loses_writes: bool) {
+        for port in [0].into_iter().chain(PORTS) {
+            self.network.lock().end_process(port + self.number, is_silent);
         }
-        self.disks = self
-            .disks
-            .each_ref()
-            .map(|disk| power_cut.map_or_else(|| disk.killed(), |seed| disk.crash(seed)));
-        self.process = None;
+        let seed = self.random.below(u64::MAX);
+        self.disks =
+            self.disks.each_ref().map(|disk| if loses_writes { disk.crash(seed) } else { disk.killed() });
+        (self.process, self.has_broken_disk) = (None, false);
+    }
+
+    pub fn kill(&mut self) {
+        self.end(false, false);
+    }
+
+    pub fn cut_power(&mut self) {
+        self.end(true, true);
+    }
+
+    /// Tells the process to stop.
+    pub fn stop(&mut self) {
+        let Some(Process { scheduler, embedded, account, stopping, .. }) = &mut self.process else { return };
+        let _runtime = scheduler.enter();
+        *stopping = Some(HEAP.charge(*account, || tokio::spawn(embedded.stop())));
+    }
+
+    /// The process may end after this.
+    pub fn break_disk(&mut self, faults: Faults) {
+        self.disks[0].set_faults(faults);
+        self.has_broken_disk = true;
+    }
+
+    pub fn replace_disk(&mut self, files: Files) -> Checked {
+        self.disks = [(); 2].map(|()| Disk::new(self.random.below(u64::MAX), self.volume_bytes));
+        let write = |(path, bytes): &(String, Vec<u8>)| {
+            let file = self.disks[0].create(path.rsplit('/').next().unwrap_or(path))?;
+            file.write_at(&[IoSlice::new(bytes)], 0).and_then(|_| file.sync_data())
+        };
+        let written = files.iter().try_for_each(write).and_then(|()| self.disks[0].sync_folder());
+        written.or_else(|error| violation("truth: a backup does not fit on its volume", error))
     }
 
     /// Does the work that is due. Returns whether the disk was used, so that more work is likely.
     pub fn run(&mut self) -> Checked<bool> {
         let Some(process) = self.process.as_mut().filter(|_| !self.is_paused) else { return Ok(false) };
         os::set_clock_error(self.clock_error);
-        let has_worked = HEAP.charge(process.account, || process.run());
-        process
-            .exit_reason
-            .get()
-            .map_or(Ok(has_worked), |reason| violation("progress: a broker exits", reason))
+        let has_worked = HEAP.charge(process.account, || process.run(self.is_disk_hung));
+        if process.blocked_since.is_some_and(|since| os::now() > since + BLOCKED_FOR) {
+            return violation("disk: an append waits for space", format_args!("node {}", self.number));
+        }
+        match process.exit_reason.get() {
+            Some(_) if self.has_broken_disk => self.end(false, true),
+            Some(reason) => return violation("progress: a broker exits", reason),
+            None if process.stopping.as_ref().is_some_and(JoinHandle::is_finished) => {
+                process.embedded.broker.close_storage();
+                for (writer, _) in &process.journals {
+                    while matches!(writer.lock().step(), Step::Durable(_)) {}
+                }
+                self.kill();
+            }
+            None => {}
+        }
+        Ok(has_worked)
     }
 }
 
 impl Process {
-    fn run(&mut self) -> bool {
+    fn run(&mut self, is_disk_hung: bool) -> bool {
         self.accept_clients();
         self.scheduler.run_tasks();
         let is_due = self.next_poll <= os::now();
@@ -183,33 +230,49 @@ impl Process {
             self.scheduler.run_blocking_tasks();
             self.embedded.broker.memory().sample();
         }
-        self.run_journal_threads(is_due)
+        !is_disk_hung && self.run_journal_threads(is_due)
     }
 
     fn accept_clients(&mut self) {
         let (_runtime, context) = (self.scheduler.enter(), &mut Context::from_waker(Waker::noop()));
-        for (port, accept) in self.ports.iter().zip([Embedded::accept, Embedded::accept_http]) {
+        for (port, kind) in self.ports.iter().zip([Port::Amqp, Port::Http, Port::Remote]) {
             while let Poll::Ready((socket, _)) = port.poll_accept(context) {
                 self.clients = self.clients.wrapping_add(1);
-                accept(&self.embedded, Box::new(Uncharged(socket)), ([198, 51, 100, 1], self.clients).into());
+                let (peer, local) = match kind {
+                    Port::Remote if self.clients.is_multiple_of(2) => ([127, 0, 0, 6], [192, 0, 2, 1]),
+                    Port::Remote => ([198, 51, 100, 1], [192, 0, 2, 1]),
+                    _ => ([127, 0, 0, 1], [127, 0, 0, 1]),
+                };
+                let accept =
+                    if matches!(kind, Port::Http) { Embedded::accept_http } else { Embedded::accept };
+                if self.stopping.is_none() {
+                    accept(
+                        &self.embedded,
+                        Box::new(Uncharged(socket)),
+                        (peer, self.clients).into(),
+                        (local, 5672).into(),
+                    );
+                }
             }
         }
     }
 
     /// One step of each thread that serves a journal.
     fn run_journal_threads(&mut self, is_due: bool) -> bool {
-        let (broker, mut has_worked) = (&self.embedded.broker, false);
+        let (broker, mut has_worked, mut is_blocked) = (&self.embedded.broker, false, false);
         for (writer, keeper) in &mut self.journals {
             let step = writer.lock().step();
             if is_due && step == Step::Idle {
                 writer.lock().rest();
             }
             has_worked |= matches!(step, Step::Durable(_));
+            is_blocked |= step == Step::Blocked;
             if is_due || step != Step::Idle {
                 // The keeper fails on a full disk, and tries again.
                 let _ = keeper.step();
             }
         }
+        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or_else(os::now));
         has_worked |= broker.fetch_next(broker.clock().now());
         if is_due || self.is_maintaining {
             self.is_maintaining = broker.maintain_storage(broker.clock().now()).is_ok_and(|did| did);

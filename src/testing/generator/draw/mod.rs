@@ -1,0 +1,76 @@
+//! Draws the plan of a seed. Each seed uses only a few settings and kinds of steps, because rare combinations are then
+//! much more likely than in a plan that uses everything.
+//!
+//! - `topology`: the queues and the clients. `settings`: their arguments and policies.
+//! - `steps`: what happens to them.
+
+pub mod settings;
+mod steps;
+mod topology;
+
+use crate::plan::Plan;
+use fairlead_journal::backend::simulated::Random;
+use fairlead_kernel::settings::Setting;
+
+fn pick<T: Clone>(random: &mut Random, items: &[T]) -> T {
+    items[random.below(items.len() as u64) as usize].clone()
+}
+
+/// One of so many clients, queues or nodes. It is mostly the first, because most faults need several things in one place.
+fn position(random: &mut Random, count: usize) -> usize {
+    if random.one_in(2) { 0 } else { random.below(count as u64) as usize }
+}
+
+/// Some of the items, and at least one.
+fn subset<T: Clone>(random: &mut Random, items: &[T]) -> Vec<T> {
+    let mut chosen: Vec<T> = items.iter().filter(|_| random.one_in(3)).cloned().collect();
+    chosen.push(pick(random, items));
+    chosen
+}
+
+/// An area whose settings, clients and steps a plan uses together. Independent choices would hardly ever meet.
+#[derive(Clone, Copy, PartialEq)]
+enum Focus {
+    Access,
+    Administration,
+    DeadLetters,
+    Deduplication,
+    Disk,
+    Failover,
+    Memory,
+    Mqtt,
+    Streams,
+}
+
+/// What the parts of a plan are drawn from.
+struct Mix {
+    focuses: Vec<Focus>,
+    settings: Vec<&'static Setting>,
+}
+
+impl Mix {
+    /// True in a plan with this focus, and in one of so many others.
+    fn has(&self, focus: Focus, one_in: u64, random: &mut Random) -> bool {
+        self.focuses.contains(&focus) || random.one_in(one_in)
+    }
+}
+
+/// The plan of a seed.
+pub fn plan(seed: u64) -> Plan {
+    use Focus::*;
+    let mut random = Random::new(seed);
+    let all = [Access, Administration, DeadLetters, Deduplication, Disk, Failover, Memory, Mqtt, Streams];
+    // Dead letters meet all other areas.
+    let mut focuses = vec![pick(&mut random, &all), pick(&mut random, &all), DeadLetters];
+    focuses.truncate(pick(&mut random, &[0, 1, 2, 2, 3]));
+    let mut mix = Mix { focuses, settings: Vec::new() };
+    mix.settings = settings::enable(&mix, &mut random);
+    let nodes = if mix.has(Failover, 6, &mut random) { 3 } else { 1 };
+    // These are the smallest limits that the manual supports, and filling larger ones would only take longer.
+    let (memory_mib, volume_mib) = (if nodes == 1 { 64 } else { 128 }, 128);
+    let (queues, clients, steps) = Default::default();
+    let mut plan = Plan { seed, nodes, memory_mib, volume_mib, bug: None, queues, clients, steps };
+    topology::draw(&mut plan, &mix, &mut random);
+    steps::draw(&mut plan, &mix, random);
+    plan
+}

@@ -1,0 +1,107 @@
+//! Draws the queues and the clients of a plan.
+
+use super::{Focus, Mix, pick, position, settings};
+use crate::plan::{MIB, Plan, Profile, Protocol, Publishing, Queue, Role, User};
+use fairlead_journal::backend::simulated::Random;
+use serde_json::json;
+
+const NAMES: [&str; 6] = ["orders", "a.b.c", "#", "*.x", "with space", "slash/%2F"];
+const PATTERNS: [&str; 4] = ["#", "a.#", "*.b", "a.b"];
+/// The queues of a wide fan-out.
+const WIDE: usize = 16;
+
+pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
+    let (enabled, configures) = (&mix.settings, mix.focuses.contains(&Focus::Administration));
+    let has_dead_letters = enabled.iter().any(|it| it.name.starts_with("x-dead-letter-"));
+    let is_wide = !has_dead_letters && random.one_in(15);
+    let count = if is_wide { WIDE } else { 1 + random.below(3) as usize };
+    let (first, has_topics, has_streams) =
+        (position(random, NAMES.len()), random.one_in(2), mix.has(Focus::Streams, 50, random));
+    for number in 0..count {
+        let mut arguments = settings::draw(enabled, number, |_| true, random);
+        // It then gets its settings from policies and updates.
+        if configures && random.one_in(2) {
+            arguments.retain(|name, _| name == "x-dead-letter-exchange" && !random.one_in(3));
+        } else if has_streams && !random.one_in(3) {
+            arguments = [("x-queue-type".to_owned(), json!("stream"))].into();
+            arguments.extend(random.one_in(2).then(|| ("x-max-length-bytes".to_owned(), json!(5 * MIB))));
+        }
+        let name = NAMES
+            .get(number)
+            .map_or(number.to_string(), |_| NAMES[(first + number) % NAMES.len()].to_owned());
+        let pattern = if is_wide { Some("#") } else { has_topics.then(|| pick(random, &PATTERNS)) };
+        let (node, pattern) = (position(random, plan.nodes), pattern.map(str::to_owned));
+        plan.queues.push(Queue { name, node, arguments, pattern, ..Queue::default() });
+    }
+    for source in (0..count).filter(|_| has_dead_letters) {
+        add_dead_letter_queues(plan, source, random);
+    }
+    plan.clients =
+        (0..2 + random.below(4)).map(|_| profile(mix, random, plan.nodes, &mut plan.queues)).collect();
+}
+
+/// The first one may have settings, and then a second one takes its own dead letters.
+fn add_dead_letter_queues(plan: &mut Plan, source: usize, random: &mut Random) {
+    let (first, is_routed_by_headers) = (plan.queues.len(), random.one_in(4));
+    let mut queue = |name, source, random: &mut Random| {
+        let (node, role) = (position(random, plan.nodes), Role::DeadLetters { source });
+        plan.queues.push(Queue { name, node, role, is_routed_by_headers, ..Queue::default() });
+    };
+    queue(format!("dead.{source}"), source, random);
+    if random.one_in(2) {
+        queue(format!("parked.{source}"), first, random);
+        plan.queues[first].arguments = settings::for_dead_letters(first, random);
+    }
+}
+
+/// An MQTT client binds the first queue, because it can publish only to topics. It may add the queue of its session.
+fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>) -> Profile {
+    use Protocol::*;
+    use User::*;
+    let is_device = mix.has(Focus::Mqtt, 10, random) && !random.one_in(4);
+    let protocol =
+        if is_device { Mqtt } else { pick(random, &[Amqp091, Amqp091, Amqp091, Amqp010, Amqp10, Stomp]) };
+    let safest = match protocol {
+        Amqp10 => Publishing::Confirms,
+        Mqtt => Publishing::ExactlyOnce,
+        _ => Publishing::Transactions,
+    };
+    let limited = [Contractor, Contractor, Contractor, Contractor, Reader, Reader, Stranger, Remote];
+    let user = if mix.has(Focus::Access, 10, random) && random.one_in(2) {
+        pick(random, &limited)
+    } else {
+        Administrator
+    };
+    let node = position(random, nodes);
+    if protocol == Mqtt {
+        queues[0].pattern.get_or_insert_with(|| pick(random, &PATTERNS).to_owned());
+    }
+    let session = (protocol == Mqtt && user == Administrator).then(|| {
+        let name = format!("mqtt-subscription-device{}qos1", queues.len());
+        let arguments = [("x-max-length-bytes".to_owned(), json!(64 * MIB))].into();
+        let (pattern, has_qos_2) = (Some(pick(random, &PATTERNS).to_owned()), !random.one_in(3));
+        queues.push(Queue {
+            name,
+            node,
+            arguments,
+            role: Role::Session,
+            pattern,
+            has_qos_2,
+            ..Queue::default()
+        });
+        queues.len() - 1
+    });
+    Profile {
+        protocol,
+        node,
+        user,
+        session,
+        publishing: if is_device && random.one_in(2) {
+            safest
+        } else {
+            pick(random, &[Publishing::Plain, Publishing::Confirms, safest])
+        },
+        has_heartbeats: random.one_in(2),
+        has_will: session.is_some() && random.one_in(2),
+    }
+}

@@ -1,0 +1,163 @@
+//! Begins and ends the faults of a plan, and tells the model what they allow.
+
+use crate::oracle::fate;
+use crate::plan::{Fault, User};
+use crate::report::{Checked, note, reach, violation};
+use crate::site::Files;
+use crate::world::World;
+use serde::Deserialize;
+
+/// A node that pauses for less than this many milliseconds is not declared down, and its clients do not time out.
+const SHORT_PAUSE: u64 = 12_000;
+/// Milliseconds that a graceful stop may take.
+const STOP_TIMEOUT: u64 = 60_000;
+const EXPORT: &str = "/api/journal/exports/1";
+
+#[derive(Deserialize)]
+struct ExportedFile {
+    path: String,
+    /// The bytes that can be read. The rest of its size is zeros.
+    length: usize,
+    size: usize,
+}
+
+impl World {
+    pub fn begin_fault(&mut self, node: usize, fault: Fault) -> Checked {
+        self.heal()?;
+        self.fault = Some((node, fault));
+        self.model.begin_fault();
+        if !matches!(fault, Fault::Pause(..SHORT_PAUSE)) {
+            self.model.doubt_node(node);
+        }
+        match fault {
+            Fault::Kill | Fault::PowerCut => self.crash(node, fault),
+            Fault::Outage => (0..self.plan.nodes).for_each(|node| self.crash(node, fault)),
+            Fault::Restart => {
+                self.site.begin(node, fault);
+                if !self.run_until(STOP_TIMEOUT, |world| !world.site.is_running(node))? {
+                    return violation("progress: a broker does not stop", node);
+                }
+                self.lose_process(node);
+            }
+            Fault::Pause(time) => {
+                self.model.pause_consumers(node);
+                self.site.begin(node, fault);
+                self.run_until(time, |_| false)?;
+            }
+            Fault::Drain => self.command_node("drain", node)?,
+            _ => {
+                self.model.has_wrong_clock |= matches!(fault, Fault::ClockAhead(_));
+                self.site.begin(node, fault);
+            }
+        }
+        let lasts = self.model.is_cluster || self.site.is_running(node);
+        if lasts && !matches!(fault, Fault::Pause(_) | Fault::Outage) { Ok(()) } else { self.heal() }
+    }
+
+    /// Removes a node from its cluster, and may start it again with an empty disk.
+    pub fn forget(&mut self, node: usize, is_replaced: bool) -> Checked {
+        self.begin_fault(node, Fault::Kill)?;
+        self.run_until(5_000, |_| false)?;
+        self.command_node("forget", node)?;
+        self.has_lost_replicas = true;
+        if is_replaced {
+            self.site.replace_disk(node, Files::new())?;
+            return self.heal();
+        }
+        (self.fault, self.forgotten) = (None, Some(node));
+        Ok(())
+    }
+
+    fn command_node(&mut self, command: &str, node: usize) -> Checked {
+        let (request, body) = (format!("POST /api/cluster/{command}"), format!(r#"{{"name": "n{node}"}}"#));
+        self.demand((node + 1) % self.plan.nodes, &request, &body).map(drop)
+    }
+
+    fn crash(&mut self, node: usize, fault: Fault) {
+        self.site.begin(node, fault);
+        self.lose_process(node);
+    }
+
+    fn lose_process(&mut self, node: usize) {
+        if !self.model.is_cluster {
+            self.model.crash();
+        }
+        // After a power cut, only keepalives would end these connections, and the simulated network has none.
+        let clients = self.clients.iter_mut().filter(|client| client.profile.node == node);
+        clients.for_each(|client| client.leave(&mut self.model));
+    }
+
+    /// Ends the fault, and waits until all nodes are ready, so that the next fault hits no second node.
+    pub fn heal(&mut self) -> Checked {
+        let Some((node, fault)) = self.fault.take() else { return Ok(()) };
+        note(format_args!("{fault:?} of node {node} ends"));
+        self.site.end(node);
+        match fault {
+            Fault::Drain => self.command_node("resume", node)?,
+            // A broker keeps a time that was too late until it restarts.
+            Fault::ClockAhead(_) => self.crash(node, Fault::Kill),
+            Fault::FailingSync(_) | Fault::LatePowerCut(_) => self.crash(node, Fault::PowerCut),
+            _ => {}
+        }
+        self.start_nodes()?;
+        self.model.end_fault();
+        let listed: Vec<_> = self.get(node, "/api/queues?columns=name")?;
+        fate::check_queues(&self.model, &listed);
+        Ok(())
+    }
+
+    /// Starts the nodes that do not run, and waits until all are ready.
+    pub fn start_nodes(&mut self) -> Checked {
+        for node in 0..self.plan.nodes {
+            if !self.site.is_running(node) {
+                self.site.start(node)?;
+            }
+        }
+        self.wait_until_ready()
+    }
+
+    /// Reads a backup as the command line does. The broker may refuse or cancel it, for example in a disk alarm.
+    fn back_up(&mut self) -> Checked<Option<Files>> {
+        let mut ask = |method, rest: &str| {
+            let (status, body) =
+                self.http_as(User::Administrator, 0, &format!("{method} {EXPORT}{rest}"), "")?;
+            Ok((200..300).contains(&status).then_some(body))
+        };
+        ask("PUT", "")?;
+        let Some(list) = ask("POST", "/files")? else { return Ok(None) };
+        let list: Vec<ExportedFile> = serde_json::from_slice(&list)
+            .or_else(|error| violation("content: an export cannot be decoded", error))?;
+        let mut files = Files::new();
+        for (number, file) in list.into_iter().enumerate() {
+            let mut bytes = Vec::new();
+            while bytes.len() < file.length {
+                let Some(part) = ask("GET", &format!("/data?file={number}&offset={}", bytes.len()))? else {
+                    return Ok(None);
+                };
+                bytes.extend(part);
+            }
+            bytes.resize(file.size, 0);
+            files.push((file.path, bytes));
+        }
+        ask("DELETE", "")?;
+        Ok(Some(files))
+    }
+
+    /// Backs a single broker up, and replaces its disk by the backup.
+    pub fn restore(&mut self) -> Checked {
+        self.heal()?;
+        self.model.begin_fault();
+        self.model.doubt_node(0);
+        let unconfirmed = self.model.unconfirmed();
+        let Some(files) = self.back_up()? else {
+            self.model.end_fault();
+            return Ok(());
+        };
+        reach("backup: restored".to_owned());
+        self.fault = Some((0, Fault::Kill));
+        self.crash(0, Fault::Kill);
+        self.model.restore(&unconfirmed);
+        self.site.replace_disk(0, files)?;
+        self.heal()
+    }
+}

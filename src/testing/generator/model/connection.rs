@@ -1,0 +1,74 @@
+//! A connection and its consumers.
+
+use crate::os;
+use crate::plan::{Profile, Settling, Start};
+
+#[derive(Debug)]
+pub struct Connection {
+    pub profile: Profile,
+    /// Since when it has ended, or may have ended without its client knowing.
+    pub doubted_at: Option<u64>,
+    pub has_opened: bool,
+    pub has_ended: bool,
+    pub has_published: bool,
+    pub is_blocked: bool,
+    pub leaked_channels: u64,
+    pub consumers: Vec<Consumer>,
+    /// The messages that it has published in its open transaction.
+    pub uncommitted: Vec<usize>,
+    /// The message that is its will.
+    pub will: Option<usize>,
+}
+
+#[derive(Debug)]
+pub struct Consumer {
+    pub queue: usize,
+    pub settling: Settling,
+    /// Whether the broker has accepted it, and has not cancelled it.
+    pub is_active: bool,
+    pub reader: Option<Reader>,
+}
+
+/// A consumer of a stream whose client knows offsets.
+#[derive(Clone, Copy, Debug)]
+pub struct Reader {
+    pub start: Start,
+    pub next: Option<u64>,
+    pub count: u64,
+}
+
+impl Consumer {
+    pub fn new(queue: usize, settling: Settling, reader: Option<Reader>) -> Consumer {
+        Consumer { queue, settling, is_active: false, reader }
+    }
+}
+
+impl Connection {
+    pub(super) fn new(profile: Profile, is_doubtful: bool) -> Connection {
+        Connection {
+            profile,
+            doubted_at: is_doubtful.then(os::now),
+            has_opened: false,
+            has_ended: false,
+            has_published: false,
+            is_blocked: false,
+            leaked_channels: 0,
+            // A stored session delivers without being asked.
+            consumers: profile
+                .session
+                .iter()
+                .map(|it| Consumer::new(*it, Settling::Acknowledge, None))
+                .collect(),
+            uncommitted: Vec::new(),
+            will: None,
+        }
+    }
+
+    pub fn is_doubtful(&self) -> bool {
+        self.doubted_at.is_some()
+    }
+
+    pub fn doubt(&mut self) {
+        self.doubted_at.get_or_insert_with(os::now);
+    }
+}

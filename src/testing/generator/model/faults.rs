@@ -1,0 +1,72 @@
+//! What faults allow, by docs/operating/data.md and cluster-guarantees.md.
+
+use super::{Connection, Delivery, Model, Status, TOLERANCE};
+use crate::os;
+use std::collections::BTreeSet;
+
+impl Model {
+    /// Whether no process has crashed, and no leader has had a reason to change.
+    pub fn is_undisturbed(&self) -> bool {
+        !self.has_crashed && !self.has_failed_over && self.doubted_node.is_none()
+    }
+
+    pub fn begin_fault(&mut self) {
+        self.has_failed_over |= self.is_cluster;
+        self.faults.push(os::now()..u64::MAX);
+    }
+
+    pub fn end_fault(&mut self) {
+        self.doubted_node = None;
+        self.faults.last_mut().into_iter().for_each(|fault| fault.end = os::now());
+    }
+
+    /// Notes that the connections of a node may end.
+    pub fn doubt_node(&mut self, node: usize) {
+        self.doubted_node = Some(node);
+        self.connections.iter_mut().filter(|it| it.profile.node == node).for_each(Connection::doubt);
+    }
+
+    pub fn pause_consumers(&mut self, node: usize) {
+        for queue in 0..self.queues.len() {
+            let is_there = self.consumers(queue).any(|(it, _)| self.connections[it].profile.node == node);
+            self.queues[queue].had_paused_consumer |= is_there;
+        }
+    }
+
+    /// Whether the broker has certainly stored the settlement of a delivery. It does not read from a blocked publisher.
+    pub fn is_heard(&self, delivery: &Delivery) -> bool {
+        let (connection, end) = (&self.connections[delivery.connection], delivery.at + TOLERANCE);
+        !connection.has_published
+            && connection.doubted_at.unwrap_or_else(os::now) > end
+            && self.faults.iter().all(|fault| fault.start > end || fault.end < delivery.at)
+    }
+
+    /// Notes that a single broker has lost what was only in its memory.
+    pub fn crash(&mut self) {
+        self.has_crashed = true;
+        // The queues for dead letters are classic ones.
+        let stores_all = |queue: usize| {
+            let state = &self.queues[queue];
+            state.is_stream()
+                || (state.had("x-queue-type", "quorum") && self.dead_letter_queue(queue).is_none())
+        };
+        let stores_all: Vec<_> = (0..self.queues.len()).map(stores_all).collect();
+        self.excuse("transient", |_, message, queue| {
+            !message.is_persistent && (!stores_all[queue] || message.delay > 0)
+        });
+        self.excuse("not confirmed before a crash", |_, message, _| message.status == Status::Unopposed);
+    }
+
+    /// The messages that a backup need not contain if it begins now, and the number of the next one.
+    pub fn unconfirmed(&self) -> (BTreeSet<usize>, usize) {
+        let all = 0..self.messages.len();
+        (
+            all.filter(|number| self.messages[*number].status != Status::Confirmed).collect(),
+            self.messages.len(),
+        )
+    }
+
+    pub fn restore(&mut self, (unconfirmed, next): &(BTreeSet<usize>, usize)) {
+        self.excuse("newer than the backup", |number, _, _| number >= *next || unconfirmed.contains(&number));
+    }
+}

@@ -1,0 +1,172 @@
+//! The reasons for which the manual lets a message leave a queue without reaching a consumer.
+
+use crate::model::{Address, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
+use crate::plan::{Role, Settling};
+use std::collections::BTreeMap;
+
+/// More than the properties of a message count towards a limit in bytes.
+const HEAD_BYTES: u64 = 200;
+/// A queue with any of these may drop a message whose id it has seen, even if the first one has left.
+const WINDOWS: [&str; 3] = ["x-deduplication-window", "x-cache-ttl", "x-cache-size"];
+
+/// The facts about a queue that decide the fate of its messages.
+pub struct Reasons<'a> {
+    pub model: &'a Model,
+    pub queue: usize,
+    pub state: &'a QueueState,
+    /// The queue to which its messages were published.
+    pub source: &'a QueueState,
+    pub now: u64,
+    pub may_be_full: bool,
+    /// The messages with each key that the queue may have stored.
+    by_key: BTreeMap<u64, Vec<(usize, &'a Message, &'a Entry)>>,
+    /// The consumers whose connections may have ended with deliveries that no client has seen.
+    lost_consumers: u64,
+    /// Whether such a consumer may have had no acknowledgements.
+    may_abandon: bool,
+}
+
+fn first_that_applies<const N: usize>(reasons: [(bool, &'static str); N]) -> Option<&'static str> {
+    reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
+}
+
+fn deduplicates(state: &QueueState) -> bool {
+    state.has("x-message-deduplication") || WINDOWS.iter().any(|name| state.has(name))
+}
+
+impl<'a> Reasons<'a> {
+    pub const LENGTH_LIMIT: &'static str = "length limit";
+
+    pub fn new(model: &'a Model, queue: usize, now: u64) -> Reasons<'a> {
+        let (state, mut by_key) = (&model.queues[queue], BTreeMap::<_, Vec<_>>::new());
+        let (mut messages, mut bytes) = (0, 0);
+        for entry @ (_, message, _) in
+            model.entries(model.source(queue)).filter(|it| !matches!(it.1.status, Status::Void(_)))
+        {
+            (messages, bytes) = (messages + 1, bytes + message.size + HEAD_BYTES);
+            by_key.entry(message.key).or_default().push(entry);
+        }
+        let may_be_full = state.least("x-max-length").is_some_and(|limit| messages > limit)
+            || state.least("x-max-length-bytes").is_some_and(|limit| bytes > limit);
+        let lost = || model.all_consumers(queue).filter(|(it, _)| model.connections[*it].is_doubtful());
+        let may_abandon = lost().any(|(_, it)| it.settling == Settling::Automatic) && !state.is_stream();
+        let (source, lost_consumers) = (&model.queues[model.source(queue)], lost().count() as u64);
+        Reasons { model, queue, state, source, now, may_be_full, by_key, lost_consumers, may_abandon }
+    }
+
+    /// The queue whose dead letters it takes.
+    fn feeder(&self) -> Option<&QueueState> {
+        if let Role::DeadLetters { source } = self.state.queue.role {
+            Some(&self.model.queues[source])
+        } else {
+            None
+        }
+    }
+
+    /// Whether it may refuse a message that its sender does not keep.
+    pub fn may_refuse_for_good(&self) -> bool {
+        let is_kept =
+            self.feeder().is_some_and(|it| it.keeps_dead_letters()) && !self.state.may_never_accept();
+        self.may_be_full && self.state.may_reject() && !is_kept
+    }
+
+    /// The most deliveries of an entry that may have failed.
+    pub fn failures(&self, entry: &Entry) -> u64 {
+        let seen = entry.deliveries_from(self.queue).count() as u64;
+        // RabbitMQ counts a get that requeues.
+        let unseen = self.lost_consumers + self.state.gets;
+        if self.state.may_time_out() || self.state.is_bridged { u64::MAX } else { seen + unseen }
+    }
+
+    /// Why an entry may have become a dead letter until this time.
+    pub fn death(&self, message: &Message, entry: &Entry, at: u64) -> Option<&'static str> {
+        let (state, age) = (self.state, at - message.sent_at + TOLERANCE);
+        // A dead letter has lost its own time to live, but a bridge keeps it.
+        let own = message.time_to_live.filter(|_| self.feeder().is_none_or(|_| self.source.is_bridged));
+        let mut lives = state.least("x-message-ttl").into_iter().chain(own);
+        let reason = first_that_applies([
+            (entry.deliveries_from(self.queue).any(|it| it.outcome == Outcome::Rejected), "rejected"),
+            (state.least("x-delivery-limit").is_some_and(|it| self.failures(entry) > it), "delivery limit"),
+            (lives.any(|ttl| message.delay + ttl <= age), "expired"),
+            (self.may_be_full && state.may_drop_head(), Reasons::LENGTH_LIMIT),
+        ]);
+        reason.filter(|_| !state.is_stream())
+    }
+
+    /// Whether an entry has certainly expired at this time. A consumer may hold one for longer.
+    pub fn has_expired(&self, message: &Message, entry: &Entry, at: u64) -> bool {
+        let expiry = self.state.fixed("x-message-ttl").zip(message.confirmed_at);
+        expiry.is_some_and(|(ttl, confirmed)| confirmed + ttl + TOLERANCE < at)
+            && message.delay == 0
+            && self.failures(entry) == 0
+            && self.source.retries == 0
+    }
+
+    /// Why an entry may be missing without a count of its queue.
+    pub fn absence(&self, message: &Message, entry: &Entry) -> Option<&'static str> {
+        let (state, age) = (self.state, self.now - message.sent_at);
+        let is_silent = message.status == Status::Unopposed;
+        // The oracle cannot make retries ready in these queues.
+        let keeps_retries =
+            state.has("x-delayed-retry-min") && (self.may_be_full || state.least("x-message-ttl") == Some(0));
+        let has_qos_0 =
+            state.queue.role == Role::Session && !message.is_persistent && self.lost_consumers > 0;
+        entry.excuse.filter(|excuse| *excuse != Entry::PURGED).or(first_that_applies([
+            (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
+            (keeps_retries && self.failures(entry) > 0, "retry not due"),
+            (state.may_be_gone, "queue deleted"),
+            (is_silent && self.model.has_failed_over, "not confirmed before a failover"),
+            (self.may_abandon || has_qos_0, "lost with a consumer without acknowledgements"),
+        ]))
+    }
+
+    /// Why a queue may have dropped an entry without making it a dead letter.
+    pub fn discard(&self, number: usize, message: &Message, entry: &Entry) -> Option<&'static str> {
+        let (state, is_silent) = (self.state, message.status == Status::Unopposed);
+        let twins = || self.by_key[&message.key].iter().filter(|twin| twin.0 != number);
+        // The messages of one publisher arrive in order, unless something holds one back.
+        let is_ordered = |twin: &Message| {
+            twin.connection == message.connection
+                && twin.delay + message.delay == 0
+                && self.source.retries == 0
+                && self.feeder().is_none()
+        };
+        let may_replace = |(later, twin, _): &(usize, &Message, &Entry)| *later > number || !is_ordered(twin);
+        let may_suppress = |(earlier, twin, twin_entry): &(usize, &Message, &Entry)| {
+            (*earlier < number || !is_ordered(twin)) && self.remembers(twin, twin_entry, message.sent_at)
+        };
+        entry.excuse.or(first_that_applies([
+            ((is_silent || self.feeder().is_some()) && self.may_refuse_for_good(), "refused by a full queue"),
+            (is_silent && self.model.has_quota, "refused by a quota"),
+            (is_silent && message.delay > 0 && state.has("x-max-delayed"), "limit on delays"),
+            (state.is_stream() && (self.may_be_full || self.model.has_wrong_clock), "retention"),
+            (state.has("x-last-value-key") && twins().any(may_replace), "replaced"),
+            (deduplicates(state) && twins().any(may_suppress), "duplicate id"),
+            // The bridge returns a dead letter to a queue that has seen its id.
+            (state.is_bridged && self.feeder().is_some() && deduplicates(self.source), "duplicate id"),
+        ]))
+    }
+
+    /// Whether the queue may have stored this message, and may still know its id at this time or later.
+    fn remembers(&self, message: &Message, entry: &Entry, at: u64) -> bool {
+        let (state, is_delayed) = (self.state, matches!(message.address, Address::Delayed(_)));
+        let may_be_stored = message.status != Status::Confirmed
+            || entry.excuse.is_some()
+            || !entry.deliveries.is_empty()
+            || self.absence(message, entry).or(self.death(message, entry, self.now)).is_some()
+            || state.has("x-last-value-key");
+        let is_over =
+            |window| message.confirmed_at.is_some_and(|it| it + window + TOLERANCE < at) && !is_delayed;
+        let is_consumed = entry.deliveries.last().is_some_and(|it| {
+            it.outcome == Outcome::Consumed && it.at + TOLERANCE < at && self.model.is_heard(it)
+        });
+        let has_left = if WINDOWS.iter().any(|name| state.has(name)) {
+            state.fixed("x-deduplication-window").is_some_and(is_over)
+        } else {
+            (is_consumed && state.retries == 0 && !state.may_time_out())
+                || self.has_expired(message, entry, at)
+        };
+        // Before the drain, the model cannot know which of the twins was stored.
+        (may_be_stored || !self.model.is_drained) && !(has_left && self.model.is_undisturbed())
+    }
+}

@@ -1,0 +1,82 @@
+//! Starts the brokers of a plan, and creates its users, exchanges and queues.
+
+use crate::client::Task;
+use crate::model::{Certainty, QueueState};
+use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Queue, Role, Step, User};
+use crate::report::{Checked, violation};
+use crate::world::World;
+use serde_json::json;
+
+pub const CONTRACTOR: &str = "/api/users/contractor";
+pub const CONTRACTOR_PERMISSIONS: &str = "/api/permissions/%2F/contractor";
+const ALL_PERMISSIONS: &str = r#"{"configure": ".*", "write": ".*", "read": ".*"}"#;
+
+impl World {
+    pub fn set_up(&mut self) -> Checked {
+        self.start_nodes()?;
+        if self.is_rabbitmq {
+            self.reset_rabbitmq()?;
+        }
+        if self.has_contractor() {
+            self.add_contractor(User::PASSWORD)?;
+        }
+        if self.plan.batches().any(|batch| batch.is_held) {
+            let exchange = r#"{"type": "x-delayed-message", "durable": true, "arguments": {"x-delayed-type": "fanout"}}"#;
+            self.demand(0, &format!("PUT /api/exchanges/%2F/{DELAYED_EXCHANGE}"), exchange)?;
+            self.demand(0, &format!("POST /api/bindings/%2F/e/{DELAYED_EXCHANGE}/e/amq.topic"), "{}")?;
+        }
+        self.model.queues =
+            self.plan.queues.iter().map(|it| QueueState::new(it.clone(), self.now())).collect();
+        // The last queues take the dead letters, so the first ones cannot expire while these are declared.
+        for (number, queue) in self.plan.queues.clone().iter().enumerate().rev() {
+            self.declare(number, queue)?;
+        }
+        self.settle()
+    }
+
+    /// Removes what earlier plans have left, and creates the users that Fairlead has in its configuration.
+    fn reset_rabbitmq(&mut self) -> Checked {
+        self.demand(0, "DELETE /api/vhosts/%2F", "")?;
+        self.demand(0, "PUT /api/vhosts/%2F", "{}")?;
+        let user = json!({"password": User::PASSWORD, "tags": "management"}).to_string();
+        for name in [User::Reader, User::Stranger].map(User::name) {
+            self.demand(0, &format!("PUT /api/users/{name}"), &user)?;
+        }
+        self.demand(0, "PUT /api/permissions/%2F/admin", ALL_PERMISSIONS)?;
+        self.demand(0, "PUT /api/permissions/%2F/reader", r#"{"configure": "", "write": "", "read": ".*"}"#)
+            .map(drop)
+    }
+
+    pub fn has_contractor(&self) -> bool {
+        let orders = |step: &Step| matches!(step, Step::Administer(it) | Step::Preview(it) if it.user == User::Contractor);
+        self.plan.clients.iter().any(|client| client.user == User::Contractor)
+            || self.plan.steps.iter().any(orders)
+    }
+
+    pub fn add_contractor(&mut self, password: &str) -> Checked {
+        let (node, user) = (self.healthy_node(), json!({"password": password, "tags": "policymaker"}));
+        self.demand(node, &format!("PUT {CONTRACTOR}"), &user.to_string())?;
+        self.demand(node, &format!("PUT {CONTRACTOR_PERMISSIONS}"), ALL_PERMISSIONS).map(drop)
+    }
+
+    fn declare(&mut self, number: usize, queue: &Queue) -> Checked {
+        self.model.queues[number] = QueueState::new(queue.clone(), self.now());
+        let client = self.add_client(Profile::for_queue(queue.node, number, queue), [Task::Declare(number)]);
+        if !self.run_until(30_000, |world| !world.clients[client].is_waiting())? {
+            return violation("progress: a new broker does not answer a declaration", number);
+        }
+        self.clients[client].leave(&mut self.model);
+        self.model.connections.iter_mut().for_each(|connection| connection.consumers.clear());
+        let bind = Order { user: User::Administrator, node: queue.node, queue: number, action: Action::Bind };
+        match queue.role {
+            Role::Work if queue.pattern.is_some() => self.administer(&bind).map(drop),
+            Role::Work => Ok(()),
+            Role::DeadLetters { source } => self.route_dead_letters(source, number),
+            Role::Session if self.model.queues[number].is_declared => {
+                self.model.queues[number].is_bound = Certainty::Yes;
+                Ok(())
+            }
+            Role::Session => violation("progress: a new broker refuses a subscription", number),
+        }
+    }
+}
