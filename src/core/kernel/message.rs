@@ -221,7 +221,25 @@ pub struct Overlay {
     pub origin_id: Option<OriginId>,
 }
 
+/// The headers with the queues in which a message has died first and last.
+pub const DEATH_QUEUES: [&str; 2] = ["x-first-death-queue", "x-last-death-queue"];
+
 impl Overlay {
+    /// The value of a header that summarises the deaths. It is `None` for any other name, and before the first death.
+    #[must_use]
+    pub fn death_header(&self, name: &str) -> Option<&str> {
+        let (first, last) = (self.first_death.as_ref(), self.deaths.first());
+        Some(match name {
+            "x-first-death-queue" => &first?.0,
+            "x-first-death-reason" => first?.1.name(),
+            "x-first-death-exchange" => &first?.2,
+            "x-last-death-queue" => &last?.queue,
+            "x-last-death-reason" => last?.reason.name(),
+            "x-last-death-exchange" => &last?.exchange,
+            _ => return None,
+        })
+    }
+
     /// An overlay that has only this id.
     #[must_use]
     pub fn of_origin(id: OriginId) -> Box<Overlay> {

@@ -270,6 +270,20 @@ def test_a_dead_letter_has_its_new_routing_key(today, messaging, queue):
     assert messaging.ask("browse", queue, 1) == {"routing_key": queue}
 
 
+@pytest.mark.parametrize("way", ["client", "bridge"])
+def test_a_dead_letter_that_returns_is_no_duplicate(node, today, messaging, queue, way):
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue, "x-deduplication-window": 3_600_000}
+    source = today.channel.queue_declare("", arguments=arguments).method.queue
+    messaging.send(source, content=raw("x"), properties={"x-deduplication-header": "job"})
+    today.channel.basic_reject(until(lambda: today.channel.basic_get(source)[0]).delivery_tag, requeue=False)
+    until(lambda: node.queue(queue)["messages"] == 1, "the dead letter")
+    if way == "bridge":
+        node.put("/api/bridges/%2F/returns", {"from": {"queue": queue}, "to": {"queue": source}, "when": "once"})
+    else:
+        messaging.send(source, content=raw("x"), properties=messaging.receive(queue)["properties"])
+    assert today.receive(source)[1].headers["x-first-death-queue"] == source
+
+
 def test_a_browser_acquires_nothing_from_a_browse_only_queue(today, messaging):
     queue = today.channel.queue_declare("", arguments={"x-browse-only": True}).method.queue
     today.send(queue)

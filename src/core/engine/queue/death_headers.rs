@@ -14,20 +14,6 @@ const NAMES: [&str; 6] = [
     "x-last-death-exchange",
 ];
 
-/// The value of one of these headers. Returns `None` for any other name, and for a message that has not died.
-pub(crate) fn death_header<'a>(overlay: &'a Overlay, name: &str) -> Option<&'a str> {
-    let (first, last) = (overlay.first_death.as_ref(), overlay.deaths.first());
-    Some(match name {
-        "x-first-death-queue" => &first?.0,
-        "x-first-death-reason" => first?.1.name(),
-        "x-first-death-exchange" => &first?.2,
-        "x-last-death-queue" => &last?.queue,
-        "x-last-death-reason" => last?.reason.name(),
-        "x-last-death-exchange" => &last?.exchange,
-        _ => return None,
-    })
-}
-
 /// Reads a head for routing, as if it had the headers of the message's deaths.
 pub struct WithDeaths<'a> {
     /// The reader of the message's protocol.
@@ -38,7 +24,7 @@ pub struct WithDeaths<'a> {
 
 impl WithDeaths<'_> {
     fn added(&self, name: &str) -> Option<Value> {
-        death_header(self.overlay?, name).map(|text| Value::Text(text.to_owned()))
+        self.overlay?.death_header(name).map(|text| Value::Text(text.to_owned()))
     }
 }
 

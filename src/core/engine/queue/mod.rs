@@ -44,7 +44,6 @@ pub(crate) use consumers::reply_to::REPLY_BYTES;
 pub use consumers::reply_to::REPLY_PREFIX;
 pub(crate) use consumers::session_window::SessionWindow;
 pub use death_headers::WithDeaths;
-pub(crate) use death_headers::death_header;
 pub(crate) use delayed_confirms::{ConfirmsToDelay, add_confirm_to_delay, queues_to_wait_for};
 pub use deletion::DeleteIf;
 pub(crate) use deletion::{EmptyingQueue, is_other_half};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fairlead_kernel::delay::{DELIVERY_DELAY, DELIVERY_TIME};
 use fairlead_kernel::extensions::TRACE_HEADER;
 use fairlead_kernel::ids::Origin;
-use fairlead_kernel::message::{HeadEdit, HeadReaders, MessageView};
+use fairlead_kernel::message::{DEATH_QUEUES, HeadEdit, HeadReaders, MessageView};
 use fairlead_kernel::properties::{BodyKind, CommonProperties};
 use fairlead_kernel::{HeadReader, Value};
 
@@ -266,6 +266,9 @@ fn added(message: &MessageView<'_>, readers: &HeadReaders) -> Vec<(String, Value
     let Some(overlay) = message.overlay else { return Vec::new() };
     let mut added = message.annotation_headers(readers);
     added.extend(overlay.headers.iter().map(|(name, value)| (name.to_string(), value.into())));
+    // A deduplicating queue needs these to recognise its own dead letter, if that is published again.
+    let died_in = |name: &str| Some((name.to_owned(), Value::Text(overlay.death_header(name)?.to_owned())));
+    added.extend(DEATH_QUEUES.into_iter().filter_map(died_in));
     added
 }
 

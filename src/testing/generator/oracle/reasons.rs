@@ -30,10 +30,6 @@ fn first_that_applies<const N: usize>(reasons: [(bool, &'static str); N]) -> Opt
     reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
 }
 
-fn deduplicates(state: &QueueState) -> bool {
-    state.has("x-message-deduplication") || WINDOWS.iter().any(|name| state.has(name))
-}
-
 impl<'a> Reasons<'a> {
     pub const LENGTH_LIMIT: &'static str = "length limit";
 
@@ -123,6 +119,7 @@ impl<'a> Reasons<'a> {
     /// Why a queue may have dropped an entry without making it a dead letter.
     pub fn discard(&self, number: usize, message: &Message, entry: &Entry) -> Option<&'static str> {
         let (state, is_silent) = (self.state, message.status == Status::Unopposed);
+        let deduplicates = state.has("x-message-deduplication") || WINDOWS.iter().any(|name| state.has(name));
         let twins = || self.by_key[&message.key].iter().filter(|twin| twin.0 != number);
         // The messages of one publisher arrive in order, unless something holds one back.
         let is_ordered = |twin: &Message| {
@@ -141,9 +138,7 @@ impl<'a> Reasons<'a> {
             (is_silent && message.delay > 0 && state.has("x-max-delayed"), "limit on delays"),
             (state.is_stream() && (self.may_be_full || self.model.has_wrong_clock), "retention"),
             (state.has("x-last-value-key") && twins().any(may_replace), "replaced"),
-            (deduplicates(state) && twins().any(may_suppress), "duplicate id"),
-            // The bridge returns a dead letter to a queue that has seen its id.
-            (state.is_bridged && self.feeder().is_some() && deduplicates(self.source), "duplicate id"),
+            (deduplicates && twins().any(may_suppress), "duplicate id"),
         ]))
     }
 

@@ -1,6 +1,5 @@
 //! Decides which messages a search finds.
 
-use crate::queue::death_header;
 use fairlead_kernel::message::{Body, DeathReason, HeaderValue, Overlay};
 use fairlead_kernel::queue::{Cursor, EntryState};
 use fairlead_kernel::selector::{MessageProperties, Operand, Properties, Selector};
@@ -100,7 +99,7 @@ impl Properties for AsDelivered<'_> {
 }
 
 fn added_header<'a>(overlay: &'a Overlay, name: &str) -> Option<Operand<'a>> {
-    if let Some(text) = death_header(overlay, name) {
+    if let Some(text) = overlay.death_header(name) {
         return Some(Operand::Text(text.into()));
     }
     match &overlay.headers.iter().find(|(header, _)| **header == *name)?.1 {

@@ -4,7 +4,7 @@ use crate::command::deduplication::{Change, Id, KnownId};
 use crate::command::{CommandLog, NewEntry};
 use crate::delivery::Outcome;
 use crate::ids::{Origin, Sequence, Time};
-use crate::message::MessageView;
+use crate::message::{DEATH_QUEUES, MessageView};
 use crate::queue::consumers::Consumers;
 use crate::queue::deduplication::Deduplication;
 use crate::queue::deduplication::replacements::{NewValue, Replacements, leaves_no_id};
@@ -108,9 +108,14 @@ pub(super) fn id_of(
 #[cold]
 fn may_be_last_copy(message: &MessageView<'_>, queue: &StepSettings) -> bool {
     let reader = queue.readers.of(message.origin);
+    let names_queue = |name| {
+        reader.header(message.head, name).is_some_and(|it| it.as_bytes() == Some(queue.name.as_bytes()))
+    };
     message.overlay.is_some_and(|overlay| !overlay.deaths.is_empty() || !overlay.displaced_from.is_empty())
         || reader.header(message.head, MOVED_FROM).is_some()
         || reader.history(message.head).deaths.iter().any(|death| *death.queue == *queue.name)
+        // Not every protocol carries the whole history.
+        || DEATH_QUEUES.into_iter().any(names_queue)
 }
 
 /// Whether a worker may have settled an entry before it published `later`, although the queue still has the entry.
