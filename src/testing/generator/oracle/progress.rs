@@ -4,7 +4,8 @@
 use super::truth::{self, Finding};
 use super::wills;
 use crate::client::{Client, Task};
-use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Settling, Start, User};
+use crate::model::Status;
+use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Role, Settling, Start, User};
 use crate::report::{Checked, violation};
 use crate::world::World;
 use serde_json::Value;
@@ -132,12 +133,25 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
         state.has("x-dead-letter-exchange")
             && waiting.any(|(_, it, _)| it.time_to_live.is_some() || state.has("x-message-ttl"))
     };
+    let repeats_publish = world.model.messages.iter().any(|message| {
+        message.status == Status::Unknown
+            && world.model.connections[message.connection].profile.session.is_some()
+    }) && world.model.queues.iter().any(|state| {
+        let is_listed = |it: &&Value| it["name"] == *state.queue.name;
+        state.queue.role == Role::Session
+            && queues
+                .iter()
+                .find(is_listed)
+                .is_some_and(|it| it["messages_unacknowledged"].as_u64() > Some(0))
+    });
     if has("memory_alarm") && world.has_open_transaction() {
         "progress: an open transaction keeps the memory alarm on"
     } else if has("disk_alarm") && queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0)) {
         "progress: dead letters wait for the disk space that they occupy"
     } else if has("disk_alarm") && (0..world.model.queues.len()).any(has_expired_messages) {
         "progress: expired messages that wait for disk space stop the consumers"
+    } else if (has("memory_alarm") || has("disk_alarm")) && repeats_publish {
+        "progress: an alarm blocks the acknowledgements of an MQTT session that repeats a publish"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
     } else if has("disk_alarm") {
@@ -172,8 +186,10 @@ pub fn check_recovery(world: &mut World) -> Checked {
     let (end, mut drained_since) = (world.now() + RECOVERY, None);
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());
-        let listed: Vec<Value> =
-            world.get(world.healthy_node(), "/api/queues?columns=name,state,messages_dlx")?;
+        let listed: Vec<Value> = world.get(
+            world.healthy_node(),
+            "/api/queues?columns=name,state,messages_dlx,messages_unacknowledged",
+        )?;
         for drain in &drains {
             is_drained &= drain.run(world, &listed)?;
         }
