@@ -166,7 +166,9 @@ impl World {
 
     /// Whether any node reports an alarm. Findings follow only after some seconds.
     pub fn has_alarm(&mut self) -> Checked<bool> {
-        let nodes: Vec<serde_json::Value> = self.get(self.healthy_node(), "/api/nodes")?;
+        // Other columns, such as the process id, differ between two runs of a plan.
+        let path = "/api/nodes?columns=mem_alarm,disk_free_alarm";
+        let nodes: Vec<serde_json::Value> = self.get(self.healthy_node(), path)?;
         Ok(nodes.iter().any(|node| node["mem_alarm"] == true || node["disk_free_alarm"] == true))
     }
 
