@@ -4,12 +4,23 @@ use crate::codec::{SegmentKind, frame};
 use crate::connection::{Batch, Connection, Phase, ProtocolError, REPLIES_BOUND, Scope, is_urgent};
 use crate::session::{Session, State};
 use crate::spec::connection::Heartbeat;
+use crate::spec::{dtx, tx};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
+
+/// Whether a frame begins a command of the classes `tx` and `dtx`. It must wait for the result of the transfers before it,
+/// because a commit would otherwise take effect without a transfer that is refused.
+fn controls_transaction(frame: &frame::Frame<'_>) -> bool {
+    // The first byte of a code is its class.
+    let classes = [tx::Commit::CODE, dtx::Commit::CODE].map(|code| code.to_be_bytes()[0]);
+    frame.kind == SegmentKind::Command
+        && frame.has(frame::FIRST_FRAME)
+        && frame.payload.first().is_some_and(|class| classes.contains(class))
+}
 
 impl Adapter for Connection {
     const NAME: &'static str = "AMQP 0-10";
@@ -44,6 +55,9 @@ impl Adapter for Connection {
     ) -> Decoded<ProtocolError> {
         match frame::decode(bytes, self.frame_max()) {
             Ok(None) => Decoded::Incomplete,
+            Ok(Some((frame, _))) if !batch.complete.is_empty() && controls_transaction(&frame) => {
+                Decoded::NeedsFlush
+            }
             Ok(Some((frame, length))) => Decoded::Frame {
                 length,
                 session: SessionId(frame.channel),
