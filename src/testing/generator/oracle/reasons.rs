@@ -105,12 +105,15 @@ impl<'a> Reasons<'a> {
         // The oracle cannot make retries ready in these queues.
         let keeps_retries =
             state.has("x-delayed-retry-min") && (self.may_be_full || state.least("x-message-ttl") == Some(0));
+        let is_too_large =
+            self.source.least("x-max-length-bytes").is_some_and(|it| message.size + HEAD_BYTES > it);
         let has_qos_0 =
             state.queue.role == Role::Session && !message.is_persistent && self.lost_consumers > 0;
         entry.excuse.filter(|excuse| *excuse != Entry::PURGED).or(first_that_applies([
             (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
             (keeps_retries && self.failures(entry) > 0, "retry not due"),
             (state.may_be_gone, "queue deleted"),
+            (state.is_bridged && self.feeder().is_some() && is_too_large, "parked by a bridge"),
             (is_silent && self.model.has_failed_over, "not confirmed before a failover"),
             (self.may_abandon || has_qos_0, "lost with a consumer without acknowledgements"),
         ]))
