@@ -18,7 +18,7 @@ const CLUSTER_PORT: u16 = 25_674;
 
 pub struct Real {
     ports: Vec<[SocketAddr; 2]>,
-    /// It is empty if somebody else runs the broker.
+    /// The child processes. An external broker has none.
     nodes: Vec<Node>,
 }
 
