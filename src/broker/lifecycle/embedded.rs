@@ -93,8 +93,7 @@ impl Embedded {
                 tasks.stop(&service, drain_time, std::future::pending::<()>()).await;
             }
             if let Some((node, engine)) = node.zip(service.broker.node()) {
-                node.stop().await;
-                engine.end_run();
+                node::leave(&node, engine).await;
             }
         }
     }

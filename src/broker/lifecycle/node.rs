@@ -144,6 +144,12 @@ async fn follow_secrets(cluster: config::Cluster, node: Node) {
     }
 }
 
+/// Notifies the other nodes that this one stops, and closes its log.
+pub async fn leave(node: &Node, engine: &NodeHandle) {
+    node.stop().await;
+    engine.end_run();
+}
+
 impl RunningNode {
     /// The handle of the node.
     pub fn node(&self) -> &Node {
@@ -177,10 +183,9 @@ impl RunningNode {
         cluster
     }
 
-    /// Says goodbye to the others, and closes the log.
+    /// Leaves the cluster, and waits for the threads of the log.
     pub async fn stop(self) {
-        self.node.stop().await;
-        self.engine.end_run();
+        leave(&self.node, &self.engine).await;
         for thread in self.threads {
             // A thread that fails ends the process, so there is no error to handle.
             let _ = block_in_place(|| thread.join());

@@ -221,23 +221,39 @@ pub struct Overlay {
     pub origin_id: Option<OriginId>,
 }
 
+/// The headers with the queue, the reason and the exchange of a message's first death.
+pub const FIRST_DEATH: [&str; 3] = ["x-first-death-queue", "x-first-death-reason", "x-first-death-exchange"];
+/// The headers with the queue, the reason and the exchange of a message's last death.
+pub const LAST_DEATH: [&str; 3] = ["x-last-death-queue", "x-last-death-reason", "x-last-death-exchange"];
 /// The headers with the queues in which a message has died first and last.
-pub const DEATH_QUEUES: [&str; 2] = ["x-first-death-queue", "x-last-death-queue"];
+pub const DEATH_QUEUES: [&str; 2] = [FIRST_DEATH[0], LAST_DEATH[0]];
+
+/// Whether a header is one of [`FIRST_DEATH`] and [`LAST_DEATH`].
+#[must_use]
+pub fn is_death_header(name: &str) -> bool {
+    FIRST_DEATH.contains(&name) || LAST_DEATH.contains(&name)
+}
+
+/// The names and values of the headers that summarise a history of deaths.
+pub fn death_headers<'a>(
+    first: Option<&'a (Box<str>, DeathReason, Box<str>)>,
+    deaths: &'a [Death],
+) -> impl Iterator<Item = (&'static str, &'a str)> {
+    let first = first.map(|(queue, reason, exchange)| (FIRST_DEATH, [&**queue, reason.name(), exchange]));
+    let last = deaths.first().map(|last| (LAST_DEATH, [&*last.queue, last.reason.name(), &last.exchange]));
+    first.into_iter().chain(last).flat_map(|(names, values)| names.into_iter().zip(values))
+}
 
 impl Overlay {
-    /// The value of a header that summarises the deaths. It is `None` for any other name, and before the first death.
+    /// The names and values of the headers that summarise the deaths. There are none before the first death.
+    pub fn death_headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        death_headers(self.first_death.as_ref(), &self.deaths)
+    }
+
+    /// The value of one of [`Overlay::death_headers`].
     #[must_use]
     pub fn death_header(&self, name: &str) -> Option<&str> {
-        let (first, last) = (self.first_death.as_ref(), self.deaths.first());
-        Some(match name {
-            "x-first-death-queue" => &first?.0,
-            "x-first-death-reason" => first?.1.name(),
-            "x-first-death-exchange" => &first?.2,
-            "x-last-death-queue" => &last?.queue,
-            "x-last-death-reason" => last?.reason.name(),
-            "x-last-death-exchange" => &last?.exchange,
-            _ => return None,
-        })
+        self.death_headers().find(|header| header.0 == name).map(|(_, value)| value)
     }
 
     /// An overlay that has only this id.

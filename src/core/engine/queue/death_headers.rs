@@ -5,15 +5,6 @@ use fairlead_kernel::Value;
 use fairlead_kernel::message::{HeadReader, Overlay};
 use fairlead_kernel::properties::CommonProperties;
 
-const NAMES: [&str; 6] = [
-    "x-first-death-queue",
-    "x-first-death-reason",
-    "x-first-death-exchange",
-    "x-last-death-queue",
-    "x-last-death-reason",
-    "x-last-death-exchange",
-];
-
 /// Reads a head for routing, as if it had the headers of the message's deaths.
 pub struct WithDeaths<'a> {
     /// The reader of the message's protocol.
@@ -36,7 +27,8 @@ impl HeadReader for WithDeaths<'_> {
     fn headers(&self, head: &[u8]) -> Vec<(String, Value)> {
         let mut headers = self.reader.headers(head);
         headers.retain(|(name, _)| self.added(name).is_none());
-        headers.extend(NAMES.into_iter().filter_map(|name| Some((name.to_owned(), self.added(name)?))));
+        let added = self.overlay.into_iter().flat_map(Overlay::death_headers);
+        headers.extend(added.map(|(name, text)| (name.to_owned(), Value::Text(text.to_owned()))));
         headers
     }
 

@@ -3,7 +3,7 @@
 
 use crate::codec::{Table, Value as Field};
 use fairlead_kernel::ids::Time;
-use fairlead_kernel::message::{Death, DeathReason, History};
+use fairlead_kernel::message::{Death, DeathReason, FIRST_DEATH, History};
 use std::time::Duration;
 
 /// At most this many records are kept, the latest ones. They take memory in addition to the message, whose
@@ -23,10 +23,8 @@ pub(super) fn history_of(headers: Table<'_>) -> History {
     if deaths.is_empty() {
         return History::default();
     }
-    let first = || {
-        let reason = reason(headers, "x-first-death-reason")?;
-        Some((text(headers, "x-first-death-queue")?, reason, text(headers, "x-first-death-exchange")?))
-    };
+    let [queue, why, exchange] = FIRST_DEATH;
+    let first = || Some((text(headers, queue)?, reason(headers, why)?, text(headers, exchange)?));
     History { first_death: first(), deaths }
 }
 

@@ -7,22 +7,14 @@ use crate::codec::properties::has_header;
 use crate::codec::{Table, TableWriter};
 use crate::spec::BasicProperties;
 use crate::spec::basic_properties::HEADERS;
-use fairlead_kernel::message::{Death, DeathReason, HeaderValue, Overlay};
+use fairlead_kernel::message::{Death, HeaderValue, Overlay, is_death_header};
 use fairlead_kernel::stream::OFFSET;
 
 /// The header with routing keys that consumers must not see.
 const BCC: &str = "BCC";
 
-/// The headers that record dead-lettering. Ours replace the publisher's, whose records they continue.
-const DEATH_HEADERS: [&str; 7] = [
-    "x-death",
-    "x-first-death-exchange",
-    "x-first-death-queue",
-    "x-first-death-reason",
-    "x-last-death-exchange",
-    "x-last-death-queue",
-    "x-last-death-reason",
-];
+/// The header with the records of dead-lettering. Ours replace the publisher's, which they continue.
+const DEATHS: &str = "x-death";
 
 const DELIVERY_COUNT: &str = "x-delivery-count";
 
@@ -72,23 +64,22 @@ fn headers(given: Option<Table<'_>>, overlay: &Overlay, delivery_count: Option<u
     for (name, value) in given.unwrap_or_default() {
         let hidden = name == BCC
             || (name == "CC" && overlay.extra_keys_removed)
-            || (!overlay.deaths.is_empty() && DEATH_HEADERS.contains(&name))
+            || (!overlay.deaths.is_empty() && (name == DEATHS || is_death_header(name)))
             || (delivery_count.is_some() && name == DELIVERY_COUNT)
             || overlay.headers.iter().any(|(header, _)| **header == *name);
         if !hidden {
             headers.put(name, value);
         }
     }
-    if let Some(last) = overlay.deaths.first() {
-        headers.put_array("x-death", |array| {
+    if !overlay.deaths.is_empty() {
+        headers.put_array(DEATHS, |array| {
             for death in &overlay.deaths {
                 array.push_table(|table| put_death(table, death));
             }
         });
-        if let Some((queue, reason, exchange)) = &overlay.first_death {
-            put_marks(&mut headers, "first", queue, *reason, exchange);
+        for (name, text) in overlay.death_headers() {
+            headers.put_str(name, text);
         }
-        put_marks(&mut headers, "last", &last.queue, last.reason, &last.exchange);
     }
     for (name, value) in &overlay.headers {
         match value {
@@ -104,12 +95,6 @@ fn headers(given: Option<Table<'_>>, overlay: &Overlay, delivery_count: Option<u
         headers.put_i64(DELIVERY_COUNT, count.into());
     }
     headers
-}
-
-fn put_marks(headers: &mut TableWriter, which: &str, queue: &str, reason: DeathReason, exchange: &str) {
-    headers.put_str(&format!("x-{which}-death-exchange"), exchange);
-    headers.put_str(&format!("x-{which}-death-queue"), queue);
-    headers.put_str(&format!("x-{which}-death-reason"), reason.name());
 }
 
 fn put_death(table: &mut TableWriter, death: &Death) {

@@ -5,15 +5,13 @@ use super::sections::{Sections, entries};
 use super::values::{elements, short_text};
 use super::{MILLISECOND, names};
 use crate::codec::{Encoded, Map, Value as Field, Writer, code};
-use fairlead_kernel::message::{Death, DeathReason, History};
+use fairlead_kernel::message::{Death, DeathReason, FIRST_DEATH, History, death_headers};
 use fairlead_kernel::{Time, Value};
 
 /// The most records that are read from a publisher's history. They take memory in addition to the head.
 const MAX_DEATHS: usize = 64;
 /// The most routing keys that are read from one record.
 const MAX_KEYS: usize = 16;
-const FIRST: [&str; 3] = ["x-first-death-queue", "x-first-death-reason", "x-first-death-exchange"];
-const LAST: [&str; 3] = ["x-last-death-queue", "x-last-death-reason", "x-last-death-exchange"];
 
 /// Writes a history. It replaces the publisher's history, which it continues.
 pub(super) fn annotate(
@@ -21,17 +19,16 @@ pub(super) fn annotate(
     deaths: &[Death],
     first: Option<&(Box<str>, DeathReason, Box<str>)>,
 ) {
-    let Some(last) = deaths.first() else { return };
+    if deaths.is_empty() {
+        return;
+    }
     changes.remove_annotation(names::DEATHS_HEADER);
     changes.annotate(names::DEATHS, |writer| {
         writer.array(code::MAP_32, |array| {
             deaths.iter().for_each(|death| array.map(|map| put_death(map, death)))
         });
     });
-    let first =
-        first.map(|(queue, reason, exchange)| FIRST.into_iter().zip([&**queue, reason.name(), exchange]));
-    let last = LAST.into_iter().zip([&*last.queue, last.reason.name(), &last.exchange]);
-    for (name, text) in first.into_iter().flatten().chain(last) {
+    for (name, text) in death_headers(first, deaths) {
         changes.annotate(name, |writer| writer.string(text));
     }
 }
@@ -63,7 +60,7 @@ fn put_death(map: &mut Writer<'_>, death: &Death) {
 pub(super) fn history(sections: &Sections<'_>) -> History {
     let records = elements(sections.annotation(names::DEATHS).unwrap_or(Field::Null));
     let deaths: Vec<_> = records.filter_map(read_death).take(MAX_DEATHS).collect();
-    let (map, [queue, why, exchange]) = (entries(sections.annotations), FIRST);
+    let (map, [queue, why, exchange]) = (entries(sections.annotations), FIRST_DEATH);
     let first_death =
         deaths.first().and_then(|_| Some((text(&map, queue)?, reason(&map, why)?, text(&map, exchange)?)));
     History { deaths, first_death }
