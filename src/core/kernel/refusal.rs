@@ -58,7 +58,7 @@ pub enum Difference {
 }
 
 /// A limit that was reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::VariantNames)]
 pub enum Bound {
     /// Queues in the virtual host.
     Queues,
@@ -122,7 +122,7 @@ impl fmt::Display for Bound {
 }
 
 /// Why a request was refused. Nothing has changed.
-#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error, strum::VariantNames)]
 pub enum Refusal {
     /// There is no such queue or exchange.
     #[error("no {0} '{1}'")]
@@ -239,7 +239,7 @@ impl Refusal {
 }
 
 /// What a cluster lacks.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize, strum::VariantNames)]
 pub enum Unavailable {
     /// The node of that name has what was asked for.
     #[error("owner node '{0}' is down or cannot be reached")]

@@ -9,7 +9,7 @@ use crate::publish_budget::PublishBudget;
 use crate::publish_memory;
 use crate::sessions::{Sessions, SharedSessions};
 use crate::settlement_order::CheckedSettlements;
-use crate::status::ConnectionStatus;
+use crate::status::{ConnectionStatus, log_refusal};
 use fairlead_adapter::{Adapter, Decoded, OwnedBatch};
 use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
 use fairlead_kernel::output::Output;
@@ -255,6 +255,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             self.replaced_topology = engine.topology();
         }
         if let Some(event) = self.sessions.execute(engine, session, request, now) {
+            log_refusal(&event);
             let refusal = match &event {
                 Event::Reply { result: Err(refusal), .. } if opens || logs_in => {
                     Some(fairlead_engine::explain(refusal))

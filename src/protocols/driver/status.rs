@@ -6,7 +6,7 @@
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, Connection, Description, Entry};
 use fairlead_kernel::Time;
-use fairlead_kernel::session::{CloseReason, Event, Request};
+use fairlead_kernel::session::{CloseReason, Event, Request, Verdict};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -152,6 +152,7 @@ impl ConnectionStatus {
 
     /// Notes an event of the engine. Returns whether the adapter needs it too.
     pub(crate) fn note_event(&mut self, event: &Event) -> bool {
+        log_refusal(event);
         match event {
             // These events only wake the connection, which has asked for the state itself by now. They may be
             // late.
@@ -187,6 +188,17 @@ impl ConnectionStatus {
             (false, false) => "the client did not log in within timeouts.handshake",
         };
         self.set_end_reason(|| why.to_owned());
+    }
+}
+
+/// Logs an event that refuses a request or a publish.
+#[inline]
+pub(crate) fn log_refusal(event: &Event) {
+    if let Event::Reply { result: Err(refusal), .. }
+    | Event::PublishRefused { refusal, .. }
+    | Event::Verdict { verdict: Verdict::Refused(refusal), .. } = event
+    {
+        tracing::trace!(?refusal, "refused");
     }
 }
 

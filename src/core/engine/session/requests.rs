@@ -104,6 +104,8 @@ impl Connection {
     /// Executes a request. `None` means that it has no reply, that the reply is a delivery, or that the reply
     /// comes later through the outbox.
     pub fn execute(&mut self, session: SessionId, request: Request, now: Time) -> Option<Event> {
+        // The fields of a request may contain a password.
+        tracing::trace!(request = <&str>::from(&request), "executing a request");
         self.check_access(now);
         self.subscriptions.count_settlements(&request, now);
         if self.held_requeues.is_some()

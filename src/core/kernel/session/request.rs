@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// A request of a session. The answer is [`Event::Reply`](super::Event::Reply), unless the text of a request
 /// says otherwise.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, strum::IntoStaticStr, strum::VariantNames)]
 pub enum Request {
     /// Check who connects. The answer is for session 0.
     Authenticate {
