@@ -1,10 +1,12 @@
 //! Implements the driver's [`Adapter`] interface for a [`Connection`].
 
 use crate::codec::{SegmentKind, frame};
+use crate::connection::closing::code_of;
 use crate::connection::{Batch, Connection, Phase, ProtocolError, REPLIES_BOUND, Scope, is_urgent};
 use crate::session::{Session, State};
 use crate::spec::connection::Heartbeat;
-use crate::spec::{dtx, tx};
+use crate::spec::execution;
+use crate::spec::message::{Accept, Flow, Reject, Release, Transfer};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
@@ -12,14 +14,15 @@ use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, 
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
 
-/// Whether a frame begins a command of the classes `tx` and `dtx`. It must wait for the result of the transfers before it,
-/// because a commit would otherwise take effect without a transfer that is refused.
-fn controls_transaction(frame: &frame::Frame<'_>) -> bool {
-    // The first byte of a code is its class.
-    let classes = [tx::Commit::CODE, dtx::Commit::CODE].map(|code| code.to_be_bytes()[0]);
+/// Whether a frame begins a command that must wait for the result of the transfers before it, because a refused transfer
+/// ends the session. Only settlements and flow control join the batch, and the driver cancels such settlements.
+fn waits_for_transfers(frame: &frame::Frame<'_>) -> bool {
     frame.kind == SegmentKind::Command
         && frame.has(frame::FIRST_FRAME)
-        && frame.payload.first().is_some_and(|class| classes.contains(class))
+        && !matches!(
+            code_of(frame.payload),
+            Transfer::CODE | Accept::CODE | Reject::CODE | Release::CODE | Flow::CODE | execution::Sync::CODE
+        )
 }
 
 impl Adapter for Connection {
@@ -55,7 +58,7 @@ impl Adapter for Connection {
     ) -> Decoded<ProtocolError> {
         match frame::decode(bytes, self.frame_max()) {
             Ok(None) => Decoded::Incomplete,
-            Ok(Some((frame, _))) if !batch.complete.is_empty() && controls_transaction(&frame) => {
+            Ok(Some((frame, _))) if !batch.complete.is_empty() && waits_for_transfers(&frame) => {
                 Decoded::NeedsFlush
             }
             Ok(Some((frame, length))) => Decoded::Frame {
