@@ -3,7 +3,7 @@
 use crate::draw::settings::{DEAD_LETTER_KEY, dead_letter_exchange};
 use crate::model::{Answer, Preview, status_topic};
 use crate::oracle::access;
-use crate::plan::{Action, Order, Plan, Queue, Settings, Step, User};
+use crate::plan::{Action, Condition, Order, Plan, Queue, Settings, Step, User};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -37,9 +37,10 @@ fn policy(queue: &Queue, settings: &Settings) -> Value {
 fn routing_keys(plan: &Plan, queue: usize) -> BTreeSet<String> {
     let name = &*plan.queues[queue].name;
     let used =
-        plan.batches().filter_map(|it| it.topic.as_deref().or(it.queues.contains(&queue).then_some(name)));
+        plan.batches().filter_map(|it| it.topic.or(it.queues.contains(&queue).then(|| name.to_owned())));
     // In a cluster, an oracle publishes too.
-    let keys = used.chain([DEAD_LETTER_KEY]).chain((plan.nodes > 1).then_some(name)).map(str::to_owned);
+    let keys =
+        used.chain([DEAD_LETTER_KEY].into_iter().chain((plan.nodes > 1).then_some(name)).map(str::to_owned));
     // A bridge publishes with the name of its target.
     let has_bridges =
         plan.steps.iter().any(|it| matches!(it, Step::Administer(Order { action: Action::Bridge, .. })));
@@ -70,6 +71,17 @@ impl World {
         bindings.iter().try_for_each(|body| self.demand(0, &bind, &body.to_string()).map(drop))
     }
 
+    /// The definition of the bridge from a queue.
+    fn bridge(&self, queue: usize) -> Value {
+        let source = self.model.source(queue);
+        let (target, when) = match self.model.dead_letter_queue(source) {
+            Some(target) if source == queue => (target, "always"),
+            _ => (source, "once"),
+        };
+        let [from, to] = [queue, target].map(|it| json!({"queue": self.plan.queues[it].name}));
+        json!({"from": from, "to": to, "when": when})
+    }
+
     /// The method with the path, and the body.
     fn request(&self, Order { queue: number, action, .. }: &Order) -> (String, Value) {
         let (queue, none) = (&self.plan.queues[*number], Value::Null);
@@ -88,6 +100,10 @@ impl World {
             Action::Update(arguments) => (on_queue("PATCH", ""), json!({"arguments": arguments})),
             Action::Purge => (on_queue("DELETE", "/contents"), none),
             Action::Delete => (on_queue("DELETE", ""), none),
+            Action::DeleteIf(Condition::Empty) => (on_queue("DELETE", "?if-empty=true"), none),
+            Action::DeleteIf(Condition::Drained) => (on_queue("DELETE", "?if-drained=true"), none),
+            Action::DeleteIf(Condition::Unused) => (on_queue("DELETE", "?if-unused=true"), none),
+            Action::Replicate => ("POST /api/cluster/replicate".to_owned(), json!({"queues": [queue.name]})),
             Action::Bind => (format!("POST {binding}"), json!({"routing_key": pattern})),
             // The last segment is the key in the encoding of a form, which the path encodes again.
             Action::Unbind => (
@@ -108,16 +124,7 @@ impl World {
                 on_queue("POST", "/get"),
                 json!({"count": 10, "ackmode": "ack_requeue_true", "encoding": "base64"}),
             ),
-            Action::Bridge => {
-                let source = self.model.source(*number);
-                let (target, when) = match self.model.dead_letter_queue(source) {
-                    Some(target) if source == *number => (target, "always"),
-                    _ => (source, "once"),
-                };
-                let (from, to) =
-                    (json!({"queue": queue.name}), json!({"queue": self.plan.queues[target].name}));
-                (on_bridge("PUT", ""), json!({"from": from, "to": to, "when": when}))
-            }
+            Action::Bridge => (on_bridge("PUT", ""), self.bridge(*number)),
             Action::PauseBridge => (on_bridge("POST", "/pause"), none),
             Action::ResumeBridge => (on_bridge("POST", "/resume"), none),
             Action::DeleteBridge => (on_bridge("DELETE", ""), none),

@@ -1,4 +1,5 @@
-//! Reads `coverage.txt`, which says for each route, request, finding and reason for a discard whether plans reach it.
+//! Reads `coverage.txt`, which says for each route, request, refusal, finding and reason for a discard whether
+//! plans reach it.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +29,19 @@ pub fn route(request: &str) -> Option<&'static str> {
     items().map(|(item, _)| item).filter(matches).min_by_key(|item| item.matches('{').count())
 }
 
+/// The item for a line of the broker's log, if that names a request or a refusal.
+pub fn logged(line: &str) -> Option<String> {
+    let (kind, rest) = ["request", "refusal"]
+        .into_iter()
+        .find_map(|it| Some((it, line.split_once(&format!(" {it}="))?.1)))?;
+    let mut words =
+        rest.split(|it: char| !it.is_alphanumeric()).filter(|it| it.starts_with(char::is_uppercase));
+    Some(match words.next()? {
+        group @ ("TooMany" | "Unavailable") => format!("{kind}: {group} {}", words.next()?),
+        name => format!("{kind}: {name}"),
+    })
+}
+
 /// The items that a search should have reached, and has not.
 pub fn missed(reached: &BTreeMap<String, u64>) -> impl Iterator<Item = &'static str> {
     items()
@@ -39,17 +53,17 @@ pub fn missed(reached: &BTreeMap<String, u64>) -> impl Iterator<Item = &'static 
 mod tests {
     use super::*;
     use fairlead_kernel::queue::DiscardReason;
+    use fairlead_kernel::refusal::{Bound, Refusal, Unavailable};
+    use fairlead_kernel::session::Request;
     use std::collections::BTreeSet;
+    use strum::VariantNames;
 
-    /// Rust cannot list the variants of an enum.
-    fn requests() -> impl Iterator<Item = &'static str> {
-        let source = include_str!("../../core/kernel/session/request.rs");
-        let lines =
-            source.lines().skip_while(|line| *line != "pub enum Request {").take_while(|line| *line != "}");
-        let variants = lines
-            .filter_map(|line| line.strip_prefix("    "))
-            .filter(|it| it.starts_with(char::is_uppercase));
-        variants.map(|line| line.split([' ', '(', ',']).next().unwrap())
+    fn refusals() -> impl Iterator<Item = String> {
+        Refusal::VARIANTS.iter().flat_map(|name| match *name {
+            "TooMany" => Bound::VARIANTS.iter().map(|bound| format!("{name} {bound}")).collect(),
+            "Unavailable" => Unavailable::VARIANTS.iter().map(|cause| format!("{name} {cause}")).collect(),
+            _ => vec![name.to_string()],
+        })
     }
 
     fn of_the_product() -> BTreeSet<String> {
@@ -62,17 +76,26 @@ mod tests {
             document["components"]["schemas"]["Finding"]["properties"]["code"]["enum"].as_array().unwrap();
         routes
             .chain(codes.iter().map(|code| format!("finding: {}", code.as_str().unwrap())))
-            .chain(requests().map(|name| format!("request: {name}")))
+            .chain(Request::VARIANTS.iter().map(|name| format!("request: {name}")))
+            .chain(refusals().map(|name| format!("refusal: {name}")))
             .chain(DiscardReason::ALL.iter().map(|reason| format!("discard: {}", reason.name())))
             .collect()
     }
 
     #[test]
-    fn the_list_has_each_route_request_finding_and_discard_of_the_product() {
+    fn the_list_has_each_route_request_refusal_finding_and_discard_of_the_product() {
         let listed: BTreeSet<String> = items().map(|(item, _)| item.to_owned()).collect();
         let different: Vec<_> = of_the_product().symmetric_difference(&listed).cloned().collect();
         assert!(different.is_empty(), "teach the generator these, or remove them:\n{}", different.join("\n"));
         assert_eq!(listed.len(), items().count(), "an item is listed twice");
+    }
+
+    #[test]
+    fn a_line_of_the_log_names_its_item() {
+        let full = Refusal::TooMany { bound: Bound::Disk, limit: 1 };
+        assert_eq!(logged(&format!(" message=refused refusal={full:?}")).unwrap(), "refusal: TooMany Disk");
+        assert_eq!(logged(r#" message=executing a request request="Get""#).unwrap(), "request: Get");
+        assert_eq!(logged(" message=connection opened"), None);
     }
 
     #[test]

@@ -6,8 +6,9 @@ use crate::report::{Checked, note, reach, violation};
 use crate::site::Files;
 use crate::world::World;
 use serde::Deserialize;
+use serde_json::json;
 
-/// A node that pauses for less than this many milliseconds is not declared down, and its clients do not time out.
+/// A node that is silent for less than this many milliseconds is not declared down, and its clients do not time out.
 const SHORT_PAUSE: u64 = 12_000;
 /// Milliseconds that a graceful stop may take.
 const STOP_TIMEOUT: u64 = 60_000;
@@ -26,12 +27,18 @@ impl World {
         self.heal()?;
         self.fault = Some((node, fault));
         self.model.begin_fault();
-        if !matches!(fault, Fault::Pause(..SHORT_PAUSE)) {
+        if !matches!(fault, Fault::Pause(..SHORT_PAUSE) | Fault::CutLink(..SHORT_PAUSE) | Fault::BrokenLinks)
+        {
             self.model.doubt_node(node);
         }
         match fault {
             Fault::Kill | Fault::PowerCut => self.crash(node, fault),
             Fault::Outage => (0..self.plan.nodes).for_each(|node| self.crash(node, fault)),
+            Fault::FailingMachine => {
+                self.site.begin(node, Fault::CutLink(500));
+                self.run_until(500, |_| false)?;
+                self.crash(node, Fault::Kill);
+            }
             Fault::Restart => {
                 self.site.begin(node, fault);
                 if !self.run_until(STOP_TIMEOUT, |world| !world.site.is_running(node))? {
@@ -39,8 +46,11 @@ impl World {
                 }
                 self.lose_process(node);
             }
-            Fault::Pause(time) => {
+            Fault::Pause(time) | Fault::CutLink(time) => {
                 self.model.pause_consumers(node);
+                if fault == Fault::CutLink(time) {
+                    self.model.pause_consumers((node + 1) % self.plan.nodes);
+                }
                 self.site.begin(node, fault);
                 self.run_until(time, |_| false)?;
             }
@@ -51,13 +61,19 @@ impl World {
             }
         }
         let lasts = self.model.is_cluster || self.site.is_running(node);
-        if lasts && !matches!(fault, Fault::Pause(_) | Fault::Outage) { Ok(()) } else { self.heal() }
+        if lasts && !matches!(fault, Fault::Pause(_) | Fault::CutLink(_) | Fault::Outage | Fault::BrokenLinks)
+        {
+            Ok(())
+        } else {
+            self.heal()
+        }
     }
 
     /// Removes a node from its cluster, and may start it again with an empty disk.
     pub fn forget(&mut self, node: usize, is_replaced: bool) -> Checked {
         self.begin_fault(node, Fault::Kill)?;
         self.run_until(5_000, |_| false)?;
+        self.model.forget(node);
         self.command_node("forget", node)?;
         self.has_lost_replicas = true;
         if is_replaced {
@@ -69,8 +85,12 @@ impl World {
     }
 
     fn command_node(&mut self, command: &str, node: usize) -> Checked {
-        let (request, body) = (format!("POST /api/cluster/{command}"), format!(r#"{{"name": "n{node}"}}"#));
-        self.demand((node + 1) % self.plan.nodes, &request, &body).map(drop)
+        let (request, mut body) =
+            (format!("POST /api/cluster/{command}"), json!({"name": format!("n{node}")}));
+        if command == "forget" && self.plan.queues.iter().any(|it| it.is_local() && it.node == node) {
+            body["discard_messages"] = true.into();
+        }
+        self.demand((node + 1) % self.plan.nodes, &request, &body.to_string()).map(drop)
     }
 
     fn crash(&mut self, node: usize, fault: Fault) {
@@ -79,9 +99,7 @@ impl World {
     }
 
     fn lose_process(&mut self, node: usize) {
-        if !self.model.is_cluster {
-            self.model.crash();
-        }
+        self.model.crash(node);
         // After a power cut, only keepalives would end these connections, and the simulated network has none.
         let clients = self.clients.iter_mut().filter(|client| client.profile.node == node);
         clients.for_each(|client| client.leave(&mut self.model));

@@ -20,6 +20,9 @@ pub struct Plan {
     pub nodes: usize,
     pub memory_mib: u64,
     pub volume_mib: u64,
+    /// The longest delay between two nodes, if it is longer than that between a client and its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency: Option<u64>,
     pub bug: Option<Bug>,
     pub queues: Vec<Queue>,
     pub clients: Vec<Profile>,
@@ -27,10 +30,12 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn batches(&self) -> impl Iterator<Item = &Batch> {
+    /// What the steps publish, with one result for each worker.
+    pub fn batches(&self) -> impl Iterator<Item = Batch> {
         self.steps.iter().filter_map(|step| match step {
-            Step::Publish { batch, .. } => Some(batch),
-            Step::Crowd { step, .. } if let Step::Publish { batch, .. } = &**step => Some(batch),
+            Step::Publish { batch, .. } => Some(batch.clone()),
+            Step::Crowd { step, .. } if let Step::Publish { batch, .. } = &**step => Some(batch.clone()),
+            Step::Consume { settling: Settling::Work { results }, .. } => Some(Batch::result(*results)),
             _ => None,
         })
     }
@@ -56,6 +61,13 @@ pub struct Queue {
 }
 
 impl Queue {
+    /// The argument that keeps a queue of a cluster on one node, if it is 1.
+    pub const GROUP_SIZE: &str = "x-quorum-initial-group-size";
+
+    pub fn is_local(&self) -> bool {
+        self.arguments.contains_key(Queue::GROUP_SIZE)
+    }
+
     pub fn is_stream(&self) -> bool {
         self.arguments.get("x-queue-type").is_some_and(|kind| kind == "stream")
     }
@@ -167,6 +179,11 @@ pub enum Settling {
     /// It rejects a message without requeueing it.
     Reject,
     Never,
+    /// It publishes a result to this queue, or to a missing exchange, and then acknowledges on the same channel. A worker
+    /// has a connection of its own, and only acknowledges a message that is a result itself.
+    Work {
+        results: Option<usize>,
+    },
 }
 
 /// Where the reader of a stream begins. Those that use a stored offset have the same name.
@@ -199,6 +216,13 @@ pub struct Batch {
     pub keys: u64,
 }
 
+impl Batch {
+    /// What a worker publishes for a job.
+    pub fn result(queue: Option<usize>) -> Batch {
+        Batch { queues: Vec::from_iter(queue), count: 1, size: 100, is_persistent: true, ..Batch::default() }
+    }
+}
+
 /// An operator's request on a queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Order {
@@ -222,6 +246,9 @@ pub enum Action {
     Update(Settings),
     Purge,
     Delete,
+    DeleteIf(Condition),
+    /// Moves a local queue into a group.
+    Replicate,
     Bind,
     Unbind,
     Pause,
@@ -241,6 +268,13 @@ pub enum Action {
     PauseBridge,
     ResumeBridge,
     DeleteBridge,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Condition {
+    Empty,
+    Drained,
+    Unused,
 }
 
 impl Action {
@@ -272,6 +306,12 @@ pub enum Fault {
     /// An operator drains the node.
     Drain,
     Partition,
+    /// The link to the next node loses all packets for this time.
+    CutLink(u64),
+    /// The link to the next node loses all packets, and half a second later the process dies.
+    FailingMachine,
+    /// Some connections between nodes break, and can be established again at once.
+    BrokenLinks,
     /// The links to the other nodes lose large packets.
     WrongMtu,
     /// The wall clock jumps ahead by this time.
@@ -315,6 +355,17 @@ pub enum Step {
         prefetch: u16,
         settling: Settling,
     },
+    /// The client asks for so many messages, one at a time.
+    Poll {
+        client: usize,
+        queue: usize,
+        count: usize,
+        settling: Settling,
+    },
+    /// The client cancels its newest consumer, and keeps what that has not settled.
+    Cancel {
+        client: usize,
+    },
     /// The client reads a stream.
     Read {
         client: usize,
@@ -329,6 +380,8 @@ pub enum Step {
     },
     /// Compares the lengths of the queues with the model.
     Count,
+    /// Waits until lasting conditions have their warnings, and judges these.
+    Watch,
     /// A new connection with the node and the user of the client purges the queue.
     Purge {
         client: usize,

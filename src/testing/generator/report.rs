@@ -1,6 +1,6 @@
 //! What a run reports: its trace, what it has reached, and its violations.
 
-use crate::os;
+use crate::{coverage, os};
 use fairlead_sim::trace::Trace;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::sync::{LazyLock, OnceLock};
 use tracing::field::Field;
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -33,9 +33,12 @@ pub struct Report {
     pub violations: BTreeMap<String, String>,
     /// The hash of all bytes on the network, and of all lines of the trace.
     pub hash: u64,
-    /// The findings, refusals and reasons for discards that have occurred.
+    /// The routes, requests, findings, refusals and reasons for discards that have occurred.
     pub reached: BTreeSet<String>,
 }
+
+/// The modules that log each request and each refusal.
+const OBSERVERS: [&str; 2] = ["fairlead_engine::session::requests", "fairlead_driver::status"];
 
 pub static TRACE: LazyLock<Trace> = LazyLock::new(|| Trace::new(false));
 static IS_PRINTED: OnceLock<bool> = OnceLock::new();
@@ -46,6 +49,7 @@ static REACHED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub fn start_trace(is_printed: bool) {
     IS_PRINTED.get_or_init(|| is_printed);
     let levels = Targets::new().with_default(LevelFilter::INFO).with_target("openraft", LevelFilter::OFF);
+    let levels = levels.with_targets(OBSERVERS.map(|target| (target, LevelFilter::TRACE)));
     tracing_subscriber::registry().with(levels).with(BrokerLog).init();
 }
 
@@ -83,7 +87,10 @@ impl<S: Subscriber> Layer<S> for BrokerLog {
             let mut line = String::new();
             // Writing to a string does not fail.
             event.record(&mut |field: &Field, value: &dyn fmt::Debug| _ = write!(line, " {field}={value:?}"));
-            note(format_args!("    {}{line}", event.metadata().level()));
+            match *event.metadata().level() {
+                Level::TRACE | Level::DEBUG => coverage::logged(&line).into_iter().for_each(reach),
+                level => note(format_args!("    {level}{line}")),
+            }
         });
     }
 }

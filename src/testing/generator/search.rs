@@ -16,10 +16,15 @@ use std::process::{Command, Stdio};
 /// A search with so many seeds must reach all that `coverage.txt` says.
 const LONG_SEARCH: u64 = 20_000;
 
+/// Makes glibc use huge pages, and keep what is freed. Page faults otherwise take a quarter of the time of a seed.
+const FEWER_PAGE_FAULTS: &str = "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:\
+    glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824";
+
 /// Runs a plan in a child process.
 pub fn run(plan: &Plan, target: &Target, is_traced: bool) -> io::Result<Report> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("--child").args(is_traced.then_some("--trace"));
+    command.envs((*target == Target::Simulated).then_some(("GLIBC_TUNABLES", FEWER_PAGE_FAULTS)));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     child.stdin.take().map(|input| serde_json::to_writer(input, &(plan, target))).transpose()?;
     let output = child.wait_with_output()?;

@@ -15,6 +15,10 @@ fn variants(plan: &Plan) -> Vec<Plan> {
     for at in (0..plan.steps.len()).rev() {
         add(&|plan| drop(plan.steps.remove(at)));
     }
+    // If a step still names the last client or queue, the variant fails in another way.
+    add(&|plan| _ = plan.clients.pop());
+    add(&|plan| drop(plan.queues.pop()));
+    add(&|plan| plan.latency = None);
     for (at, queue) in plan.queues.iter().enumerate() {
         queue.arguments.keys().for_each(|name| add(&|plan| drop(plan.queues[at].arguments.remove(name))));
     }

@@ -1,8 +1,8 @@
 //! Runs a plan: its setup, its steps, and then the oracles.
 
 use crate::client::Task;
-use crate::oracle::{census, fate, progress, reports, truth};
-use crate::plan::{Profile, Protocol, Publishing, Revocation, Step, User};
+use crate::oracle::{census, fate, memory, progress, reports, truth, warnings};
+use crate::plan::{Profile, Protocol, Publishing, Revocation, Settling, Step, User};
 use crate::report::{Checked, note};
 use crate::setup::{CONTRACTOR, CONTRACTOR_PERMISSIONS};
 use crate::world::World;
@@ -16,6 +16,8 @@ fn assignment(step: Step) -> Option<(usize, Task)> {
         Step::Consume { client, queue, prefetch, settling } => {
             (client, Task::Consume { queue, prefetch, settling })
         }
+        Step::Poll { client, queue, count, settling } => (client, Task::Poll { queue, count, settling }),
+        Step::Cancel { client } => (client, Task::Cancel),
         Step::Read { client, queue, start } => (client, Task::Read { queue, start }),
         Step::Purge { client, queue } => (client, Task::Purge(queue)),
         _ => return None,
@@ -50,6 +52,7 @@ impl World {
         let now = self.now();
         let losses = fate::check_all(&mut self.model, now);
         reports::check(self, &losses)?;
+        memory::check_idle(self)?;
         truth::check_redundancy(self)
     }
 
@@ -65,6 +68,7 @@ impl World {
             Step::Leave { client } => self.clients[client].leave(&mut self.model),
             Step::GiveUp => truth::check_departures(self)?,
             Step::Count => census::check(self)?,
+            Step::Watch => warnings::check(self)?,
             Step::Administer(order) => _ = self.administer(&order)?,
             Step::Preview(order) => self.preview(order)?,
             Step::Confirm => self.confirm()?,
@@ -92,15 +96,20 @@ impl World {
     }
 
     fn assign(&mut self, client: usize, task: Task) {
-        let Profile { protocol, node, user, .. } = self.plan.clients[client];
-        // Only the client of AMQP 0-9-1 can purge, and knows offsets.
-        if matches!(task, Task::Purge(_))
-            || (matches!(task, Task::Read { .. }) && protocol != Protocol::Amqp091)
-        {
-            self.add_client(Profile { user, ..Profile::administrator(node) }, [task]);
-        } else {
-            self.clients[client].tasks.push_back(task);
-        }
+        let own @ Profile { protocol, node, user, .. } = self.plan.clients[client];
+        let usual = Profile { user, ..Profile::administrator(node) };
+        let other = match task {
+            // In AMQP 1.0 and MQTT, a refused publish has no effect on the acknowledgements after it.
+            Task::Consume { settling: Settling::Work { .. }, .. } => match protocol {
+                Protocol::Amqp10 | Protocol::Mqtt => usual,
+                _ => own,
+            },
+            // Only the client of AMQP 0-9-1 can purge and poll, and knows offsets.
+            Task::Purge(_) => usual,
+            Task::Read { .. } | Task::Poll { .. } if protocol != Protocol::Amqp091 => usual,
+            _ => return self.clients[client].tasks.push_back(task),
+        };
+        self.add_client(other, [task]);
     }
 
     fn stall(&mut self, client: usize) {

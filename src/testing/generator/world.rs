@@ -4,7 +4,7 @@ use crate::actions::Previewed;
 use crate::client::{Client, Task};
 use crate::coverage;
 use crate::model::Model;
-use crate::oracle::memory;
+use crate::oracle::{disk, memory};
 use crate::os;
 use crate::plan::{Fault, Plan, Profile, Publishing, User};
 use crate::report::{Checked, note, reach, violation};
@@ -92,6 +92,7 @@ impl World {
             self.last_work = now;
         }
         memory::check(self)?;
+        disk::check(self)?;
         for client in &mut self.clients {
             if client.run(&mut self.model, &*self.site)? {
                 (self.last_progress, self.last_work) = (now, now);

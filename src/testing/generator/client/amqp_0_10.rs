@@ -1,4 +1,4 @@
-//! An AMQP 0-10 client. It consumes in a session of its own, so that accepts are not part of transactions.
+//! An AMQP 0-10 client. Unless it is a worker, it consumes in a session of its own.
 
 use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
 use crate::draw::settings::KEY_HEADER;
@@ -28,6 +28,7 @@ pub struct Amqp010 {
     /// Makes the names of the sessions unique.
     connection: usize,
     sessions: [SessionState; 2],
+    consuming: usize,
     /// The numbers of messages by those of their transfers.
     unconfirmed: BTreeMap<CommandNumber, usize>,
     /// The session and the command whose completion is awaited.
@@ -85,6 +86,7 @@ impl Amqp010 {
             profile,
             connection,
             sessions: Default::default(),
+            consuming: CONSUMING,
             unconfirmed: BTreeMap::new(),
             request: None,
         }
@@ -183,11 +185,11 @@ impl Amqp010 {
         let accept_mode = Some(if acknowledges { AcceptMode::EXPLICIT } else { AcceptMode::NONE });
         let subscribe =
             message::Subscribe { queue, destination, accept_mode, acquire_mode, ..Default::default() };
-        self.ask(CONSUMING, &subscribe, output);
+        self.ask(self.consuming, &subscribe, output);
         let messages = if prefetch == 0 || !acknowledges { UNLIMITED } else { prefetch.into() };
         for (unit, value) in [(CreditUnit::BYTE, UNLIMITED), (CreditUnit::MESSAGE, messages)] {
             let flow = message::Flow { destination, unit: Some(unit), value: Some(value) };
-            self.sessions[CONSUMING].send(&flow, false, output);
+            self.sessions[self.consuming].send(&flow, false, output);
         }
     }
 }
@@ -210,7 +212,7 @@ impl Codec for Amqp010 {
             Command::Settle { tag, outcome } => {
                 let (mut set, id) = (SequenceSetBuffer::default(), tag.parse().unwrap_or_default());
                 set.push(id, id);
-                let (session, transfers) = (&mut self.sessions[CONSUMING], Some(set.as_set()));
+                let (session, transfers) = (&mut self.sessions[self.consuming], Some(set.as_set()));
                 match outcome {
                     Outcome::Requeued => {
                         session.send(&message::Release { transfers, set_redelivered: true }, false, output)
@@ -223,7 +225,8 @@ impl Codec for Amqp010 {
                 };
                 session.complete_all(output);
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker } => {
+                self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
                 self.subscribe(consumer, queue, (prefetch, acknowledges), output);
             }
             Command::Commit => self.ask(PUBLISHING, &tx::Commit, output),

@@ -1,4 +1,4 @@
-//! An AMQP 0-9-1 client. It consumes on a channel of its own, so that acknowledgements are not part of transactions.
+//! An AMQP 0-9-1 client. Unless it is a worker, it consumes on a channel of its own.
 
 use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER};
 use crate::draw::settings::KEY_HEADER;
@@ -24,6 +24,9 @@ const OFFSET: &str = "x-stream-offset";
 
 pub struct Amqp091 {
     profile: Profile,
+    consuming: u16,
+    /// The consumer for which it has last sent basic.get.
+    polling: usize,
     last_confirm: u64,
     /// The numbers of messages by their delivery tags.
     unconfirmed: BTreeMap<u64, usize>,
@@ -80,24 +83,41 @@ fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8]
 }
 
 fn consume(
-    consumer: usize,
+    (channel, consumer): (u16, usize),
     queue: &str,
     (prefetch_count, acknowledges): (u16, bool),
     arguments: &TableWriter,
     output: &mut Vec<u8>,
 ) {
     let (consumer_tag, no_ack, arguments) = (&*consumer.to_string(), !acknowledges, arguments.as_table());
-    encode_method(output, CONSUMING, &basic::Qos { prefetch_count, ..Default::default() });
+    encode_method(output, channel, &basic::Qos { prefetch_count, ..Default::default() });
     encode_method(
         output,
-        CONSUMING,
+        channel,
         &basic::Consume { queue, consumer_tag, no_ack, arguments, ..Default::default() },
     );
 }
 
+fn reader_arguments(start: Start) -> TableWriter {
+    let mut arguments = TableWriter::new();
+    arguments.put_str(OFFSET, if start == Start::StoredOrNext { "next" } else { "first" });
+    if start != Start::First {
+        arguments.put_str("x-stream-consumer-name", "reader");
+    }
+    arguments
+}
+
 impl Amqp091 {
     pub fn new(profile: Profile) -> Amqp091 {
-        Amqp091 { profile, last_confirm: 0, unconfirmed: BTreeMap::new(), opening: (0, None), content: None }
+        Amqp091 {
+            profile,
+            consuming: CONSUMING,
+            polling: 0,
+            last_confirm: 0,
+            unconfirmed: BTreeMap::new(),
+            opening: (0, None),
+            content: None,
+        }
     }
 
     fn log_in(&self, output: &mut Vec<u8>) {
@@ -126,6 +146,12 @@ impl Amqp091 {
         } else {
             Ok(Event::Confirmed { numbers, is_accepted })
         }
+    }
+
+    fn begin_delivery(&mut self, consumer: usize, tag: u64, is_flagged: bool, key: &str) {
+        let (tag, details) = (tag.to_string(), Details { key: Some(key.to_owned()), offset: None });
+        self.content =
+            Some((Event::Delivered { consumer, tag, is_flagged, details, body: Vec::new() }, None));
     }
 
     fn on_method(
@@ -161,16 +187,17 @@ impl Amqp091 {
                 return Ok(self.opening.1.take_if(|_| self.opening.0 == 0));
             }
             Method::ConfirmSelectOk(_) | Method::TxSelectOk(_) | Method::BasicQosOk(_) => {}
-            Method::BasicDeliver(it) if channel == CONSUMING => {
-                let (consumer, tag) = (consumer(it.consumer_tag)?, it.delivery_tag.to_string());
-                let event = Event::Delivered {
-                    consumer,
-                    tag,
-                    is_flagged: it.redelivered,
-                    details: Details { key: Some(it.routing_key.to_owned()), offset: None },
-                    body: Vec::new(),
-                };
-                self.content = Some((event, None));
+            Method::BasicDeliver(it) if channel == self.consuming => {
+                self.begin_delivery(
+                    consumer(it.consumer_tag)?,
+                    it.delivery_tag,
+                    it.redelivered,
+                    it.routing_key,
+                );
+            }
+            Method::BasicGetOk(it) => {
+                self.begin_delivery(self.polling, it.delivery_tag, it.redelivered, it.routing_key);
+                return Ok(Some(Event::Done(0)));
             }
             Method::BasicReturn(_) => self.content = Some((Event::Returned(Vec::new()), None)),
             other => {
@@ -179,6 +206,8 @@ impl Amqp091 {
                     Method::QueuePurgeOk(_)
                     | Method::ExchangeDeclareOk(_)
                     | Method::BasicConsumeOk(_)
+                    | Method::BasicCancelOk(_)
+                    | Method::BasicGetEmpty(_)
                     | Method::TxCommitOk(_)
                     | Method::TxRollbackOk(_) => Event::Done(0),
                     Method::BasicAck(it) => self.confirm(it.delivery_tag, it.multiple, true)?,
@@ -216,33 +245,40 @@ impl Codec for Amqp091 {
             Command::Settle { tag, outcome } => {
                 let delivery_tag = tag.parse().unwrap_or_default();
                 if outcome == Outcome::Consumed {
-                    encode_method(output, CONSUMING, &basic::Ack { delivery_tag, multiple: false });
+                    encode_method(output, self.consuming, &basic::Ack { delivery_tag, multiple: false });
                 } else {
                     let requeue = outcome == Outcome::Requeued;
-                    encode_method(output, CONSUMING, &basic::Reject { delivery_tag, requeue });
+                    encode_method(output, self.consuming, &basic::Reject { delivery_tag, requeue });
                 }
             }
             Command::Declare(queue) => declare(queue, output),
             Command::Count(queue) => {
-                encode_method(
-                    output,
-                    CONSUMING,
-                    &queue::Declare { queue, passive: true, ..Default::default() },
-                );
+                let query = queue::Declare { queue, passive: true, ..Default::default() };
+                encode_method(output, CONSUMING, &query);
             }
             Command::Purge(queue) => {
                 encode_method(output, CONSUMING, &queue::Purge { queue, no_wait: false })
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges } => {
-                consume(consumer, queue, (prefetch, acknowledges), &TableWriter::new(), output);
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker } => {
+                self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
+                consume(
+                    (self.consuming, consumer),
+                    queue,
+                    (prefetch, acknowledges),
+                    &TableWriter::new(),
+                    output,
+                );
+            }
+            Command::Get { consumer, queue, acknowledges } => {
+                self.polling = consumer;
+                encode_method(output, CONSUMING, &basic::Get { queue, no_ack: !acknowledges });
+            }
+            Command::Cancel(consumer) => {
+                let consumer_tag = &*consumer.to_string();
+                encode_method(output, CONSUMING, &basic::Cancel { consumer_tag, no_wait: false });
             }
             Command::Read { consumer, queue, start } => {
-                let mut arguments = TableWriter::new();
-                arguments.put_str(OFFSET, if start == Start::StoredOrNext { "next" } else { "first" });
-                if start != Start::First {
-                    arguments.put_str("x-stream-consumer-name", "reader");
-                }
-                consume(consumer, queue, (100, true), &arguments, output);
+                consume((CONSUMING, consumer), queue, (100, true), &reader_arguments(start), output);
             }
             Command::Commit => encode_method(output, PUBLISHING, &tx::Commit),
             Command::Rollback => encode_method(output, PUBLISHING, &tx::Rollback),

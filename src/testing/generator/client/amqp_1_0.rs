@@ -196,7 +196,7 @@ impl Codec for Amqp10 {
                 self.next_id += 1;
             }
             Command::Settle { tag, outcome } => self.settle(tag, outcome, output),
-            Command::Consume { consumer, queue, prefetch, acknowledges } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, .. } => {
                 let handle = self.attach(role::RECEIVER, &address_of("", queue), !acknowledges, output);
                 let credit = if prefetch == 0 || !acknowledges { PLENTY } else { prefetch.into() };
                 self.receivers.insert(handle.0, (consumer, credit));

@@ -30,8 +30,25 @@ pub enum Task {
     Declare(usize),
     Count(usize),
     Purge(usize),
-    Consume { queue: usize, prefetch: u16, settling: Settling },
-    Read { queue: usize, start: Start },
+    Consume {
+        queue: usize,
+        prefetch: u16,
+        settling: Settling,
+    },
+    Read {
+        queue: usize,
+        start: Start,
+    },
+    Poll {
+        queue: usize,
+        count: usize,
+        settling: Settling,
+    },
+    /// One request of [`Task::Poll`].
+    Get {
+        consumer: usize,
+    },
+    Cancel,
     Commit,
     Rollback,
     RoundTrip,

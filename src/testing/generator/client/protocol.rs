@@ -30,7 +30,16 @@ pub enum Command<'a> {
         queue: &'a str,
         prefetch: u16,
         acknowledges: bool,
+        /// Whether the connection consumes on the channel that publishes.
+        is_worker: bool,
     },
+    /// Its message follows the answer.
+    Get {
+        consumer: usize,
+        queue: &'a str,
+        acknowledges: bool,
+    },
+    Cancel(usize),
     /// Consumes from a stream.
     Read {
         consumer: usize,

@@ -8,7 +8,7 @@ use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS};
 use super::stomp::Stomp;
 use super::{Socket, Task};
 use crate::bug::Bug;
-use crate::model::{Address, Consumer, Delivery, Model, Outcome, Reader, Status, status_topic};
+use crate::model::{Address, Consumer, Delivery, Job, Model, Outcome, Reader, Status, status_topic};
 use crate::oracle::order::Order;
 use crate::oracle::{access, content, fate, streams};
 use crate::os;
@@ -18,6 +18,8 @@ use std::collections::VecDeque;
 
 /// The client encodes further messages while it has fewer bytes to write.
 const OUTPUT_BYTES: usize = 64 << 10;
+/// The most jobs of a worker between two commits or round trips.
+const JOBS_AT_ONCE: usize = 5;
 
 struct Request {
     task: Task,
@@ -42,6 +44,8 @@ pub struct Session {
     next_heartbeat: u64,
     last_publish: u64,
     order: Order,
+    /// The deliveries that wait for its worker, with their tags.
+    jobs: VecDeque<(Job, String)>,
 }
 
 impl Session {
@@ -76,6 +80,7 @@ impl Session {
             next_heartbeat: 0,
             last_publish: 0,
             order: Order::default(),
+            jobs: VecDeque::new(),
         }
     }
 
@@ -84,7 +89,7 @@ impl Session {
     }
 
     pub fn is_waiting(&self) -> bool {
-        self.request.is_some() || self.unconfirmed > 0 || self.has_unsent_bytes()
+        self.request.is_some() || self.unconfirmed > 0 || !self.jobs.is_empty() || self.has_unsent_bytes()
     }
 
     pub fn has_unsent_bytes(&self) -> bool {
@@ -103,6 +108,9 @@ impl Session {
             tasks.push_front(Task::Publish(batch));
         }
         while !self.has_ended() {
+            if self.request.is_none() && !self.jobs.is_empty() {
+                self.work(tasks, model);
+            }
             while self.is_open
                 && self.request.is_none()
                 && self.socket.output.len() < OUTPUT_BYTES
@@ -151,7 +159,30 @@ impl Session {
             .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
     }
 
+    /// Publishes the results of some jobs, and acknowledges each job at once.
+    fn work(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) {
+        let Settling::Work { results } = model.connections[self.connection].consumers[0].settling else {
+            return;
+        };
+        let address = results.map_or(Address::MissingExchange, Address::Queue);
+        let is_declared = results.is_none_or(|queue| model.queues[queue].is_declared);
+        let transacts = self.profile.publishing == Publishing::Transactions;
+        for _ in 0..JOBS_AT_ONCE {
+            let Some((job, tag)) = self.jobs.pop_front() else { break };
+            if is_declared && !model.messages[job.message].is_result {
+                let result = self.send_message(&Batch::result(results), address.clone(), model);
+                model.messages[result].is_result = true;
+                model.jobs.push(Job { result, ..job });
+            }
+            self.codec
+                .send(Command::Settle { tag: &tag, outcome: Outcome::Consumed }, &mut self.socket.output);
+            model.settle(job, Outcome::Consumed);
+        }
+        self.begin(if transacts { Task::Commit } else { Task::RoundTrip }, tasks, model);
+    }
+
     fn begin(&mut self, task: Task, tasks: &mut VecDeque<Task>, model: &mut Model) {
+        let consumers = &mut model.connections[self.connection].consumers;
         let messages = match task {
             Task::Publish(batch) => return self.publish(batch, tasks, model),
             Task::Commit | Task::Rollback if self.profile.publishing != Publishing::Transactions => return,
@@ -167,29 +198,37 @@ impl Session {
             }
             // An MQTT client already has its only consumer, which can only acknowledge.
             Task::Consume { settling, .. } if self.profile.protocol == Protocol::Mqtt => {
-                let consumers = model.connections[self.connection].consumers.iter_mut();
                 return consumers
+                    .iter_mut()
                     .filter(|_| settling == Settling::Never)
                     .for_each(|it| it.settling = settling);
             }
             Task::Consume { queue, settling, .. } => {
-                model.connections[self.connection].consumers.push(Consumer::new(queue, settling, None));
+                consumers.push(Consumer::new(queue, settling, None));
+                Vec::new()
+            }
+            Task::Poll { queue, count, settling } => {
+                (0..count).for_each(|_| tasks.push_front(Task::Get { consumer: consumers.len() }));
+                return consumers.push(Consumer::new(queue, settling, None));
+            }
+            Task::Cancel => {
+                let newest = consumers.last_mut().filter(|it| it.is_active);
+                let Some(newest) = newest.filter(|_| self.profile.protocol == Protocol::Amqp091) else {
+                    return;
+                };
+                newest.is_active = false;
                 Vec::new()
             }
             Task::Read { queue, start } => {
                 let reader = Some(Reader { start, next: None, count: 0 });
-                model.connections[self.connection].consumers.push(Consumer::new(
-                    queue,
-                    Settling::Acknowledge,
-                    reader,
-                ));
+                consumers.push(Consumer::new(queue, Settling::Acknowledge, reader));
                 Vec::new()
             }
             Task::OpenChannels(count) => {
                 model.connections[self.connection].leaked_channels += u64::from(count);
                 Vec::new()
             }
-            Task::Declare(_) | Task::Count(_) => Vec::new(),
+            Task::Declare(_) | Task::Count(_) | Task::Get { .. } => Vec::new(),
         };
         let command = command(&task, model, self.connection);
         if self.codec.send(command, &mut self.socket.output) {
@@ -209,17 +248,23 @@ impl Session {
         let address = next_address(&batch, model);
         (batch.count, self.last_publish) = (batch.count - 1, os::now());
         if let Some(address) = address {
-            let number = model.publish(self.connection, &batch, address, os::now());
-            let message = &model.messages[number];
-            let (route, body) = (model.route(&message.address), &content::body(number, message.size));
-            self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
-            match self.profile.publishing {
-                Publishing::Plain => self.unanswered.push(number),
-                Publishing::Confirms | Publishing::ExactlyOnce => self.unconfirmed += 1,
-                Publishing::Transactions => model.connections[self.connection].uncommitted.push(number),
-            }
+            self.send_message(&batch, address, model);
         }
         tasks.push_front(Task::Publish(batch));
+    }
+
+    /// Returns the number of the message.
+    fn send_message(&mut self, batch: &Batch, address: Address, model: &mut Model) -> usize {
+        let number = model.publish(self.connection, batch, address, os::now());
+        let message = &model.messages[number];
+        let (route, body) = (model.route(&message.address), &content::body(number, message.size));
+        self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
+        match self.profile.publishing {
+            Publishing::Plain => self.unanswered.push(number),
+            Publishing::Confirms | Publishing::ExactlyOnce => self.unconfirmed += 1,
+            Publishing::Transactions => model.connections[self.connection].uncommitted.push(number),
+        }
+        number
     }
 
     fn on_event(&mut self, event: Event, model: &mut Model) -> Checked {
@@ -243,7 +288,7 @@ impl Session {
                 let number = content::identify(model, &body)?;
                 note(format_args!("connection {} gets message {number} back", self.connection));
                 fate::check_return(model, number);
-                model.messages[number].status = Status::Void("it was returned");
+                model.messages[number].status = Status::RETURNED;
             }
             Event::Delivered { consumer, tag, is_flagged, details: Details { offset, key }, body } => {
                 let number = content::identify(model, &body)?;
@@ -263,7 +308,7 @@ impl Session {
             }
             Event::Blocked(is_blocked) => model.connections[self.connection].is_blocked = is_blocked,
             Event::Closed { code, text } => {
-                return access::check_refusal(model, self.profile, code, &text);
+                return access::check_refusal(model, self.profile.user, code, &text);
             }
         }
         Ok(())
@@ -291,7 +336,11 @@ impl Session {
             Task::Commit => set_status(model, &messages, Status::Confirmed),
             Task::Rollback => set_status(model, &messages, Status::Void("it was rolled back")),
             Task::RoundTrip => set_status(model, &messages, Status::Unopposed),
-            Task::Publish(_) | Task::OpenChannels(_) => {}
+            Task::Publish(_)
+            | Task::Poll { .. }
+            | Task::Get { .. }
+            | Task::Cancel
+            | Task::OpenChannels(_) => {}
         }
         Ok(())
     }
@@ -314,7 +363,7 @@ impl Session {
         let outcome = match settling {
             _ if is_settled => Outcome::Consumed,
             _ if self.is_closed => Outcome::Held,
-            Settling::Never => Outcome::Held,
+            Settling::Never | Settling::Work { .. } => Outcome::Held,
             Settling::RequeueOnce if !is_flagged => Outcome::Requeued,
             Settling::Reject => Outcome::Rejected,
             _ => Outcome::Consumed,
@@ -332,7 +381,12 @@ impl Session {
             self.order.check(model, number, queue);
         }
         let delivery = Delivery { connection, at, is_flagged, queue, outcome };
-        model.messages[number].entry_mut(source).into_iter().for_each(|it| it.deliveries.push(delivery));
+        if let Some(entry) = model.messages[number].entry_mut(source) {
+            let job =
+                Job { message: number, queue: source, delivery: entry.deliveries.len(), result: number };
+            self.jobs.extend(matches!(settling, Settling::Work { .. }).then(|| (job, tag.to_owned())));
+            entry.deliveries.push(delivery);
+        }
         Ok(())
     }
 }
@@ -350,11 +404,17 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
             queue: name(queue),
             prefetch,
             acknowledges: settling != Settling::Automatic,
+            is_worker: matches!(settling, Settling::Work { .. }),
         },
+        Task::Get { consumer } => {
+            let Consumer { queue, settling, .. } = model.connections[connection].consumers[consumer];
+            Command::Get { consumer, queue: name(queue), acknowledges: settling != Settling::Automatic }
+        }
+        Task::Cancel => Command::Cancel(consumer),
         Task::Read { queue, start } => Command::Read { consumer, queue: name(queue), start },
         Task::Commit => Command::Commit,
         Task::Rollback => Command::Rollback,
-        Task::RoundTrip | Task::Publish(_) => Command::RoundTrip,
+        Task::RoundTrip | Task::Publish(_) | Task::Poll { .. } => Command::RoundTrip,
         Task::OpenChannels(count) => Command::OpenChannels(count),
     }
 }
@@ -387,7 +447,7 @@ fn after_nack(model: &Model, number: usize) -> Status {
                 && !model.messages[number].is_retained
                 && !model.queues[entry.queue].dead_letters_refusals() =>
         {
-            Status::Void("it was nacked")
+            Status::NACKED
         }
         _ => Status::Unknown,
     }

@@ -14,6 +14,7 @@ const IN_TRANSACTION: &str = "transaction:t\n";
 pub struct Stomp {
     profile: Profile,
     has_transaction: bool,
+    is_worker: bool,
 }
 
 fn write(command: &str, headers: &str, body: &[u8], output: &mut Vec<u8>) {
@@ -60,7 +61,7 @@ fn event(head: &str, body: &[u8]) -> Option<Event> {
 
 impl Stomp {
     pub fn new(profile: Profile) -> Stomp {
-        Stomp { profile, has_transaction: false }
+        Stomp { profile, has_transaction: false, is_worker: false }
     }
 
     fn begin(&mut self, output: &mut Vec<u8>) {
@@ -112,12 +113,18 @@ impl Codec for Stomp {
                 write("SEND", &headers, body, output);
             }
             Command::Settle { tag, outcome: Outcome::Consumed } => {
-                write("ACK", &format!("id:{tag}\n"), &[], output)
+                let mut headers = format!("id:{tag}\n");
+                if self.is_worker && self.profile.publishing == Publishing::Transactions {
+                    self.begin(output);
+                    headers += IN_TRANSACTION;
+                }
+                write("ACK", &headers, &[], output);
             }
             Command::Settle { tag, outcome } => {
                 write("NACK", &format!("id:{tag}\nrequeue:{}\n", outcome == Outcome::Requeued), &[], output);
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker } => {
+                self.is_worker = is_worker;
                 let mode = if acknowledges { "client-individual" } else { "auto" };
                 let headers = format!("id:{consumer}\nack:{mode}\nprefetch-count:{prefetch}\n{ANSWERED}");
                 write("SUBSCRIBE", &(destination(("", queue)) + &headers), &[], output);

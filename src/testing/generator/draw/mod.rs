@@ -18,7 +18,7 @@ fn pick<T: Clone>(random: &mut Random, items: &[T]) -> T {
 
 /// One of so many clients, queues or nodes. It is mostly the first, because most faults need several things in one place.
 fn position(random: &mut Random, count: usize) -> usize {
-    if random.one_in(2) { 0 } else { random.below(count as u64) as usize }
+    if random.below(5) < 3 { 0 } else { random.below(count as u64) as usize }
 }
 
 /// Some of the items, and at least one.
@@ -65,11 +65,16 @@ pub fn plan(seed: u64) -> Plan {
     focuses.truncate(pick(&mut random, &[0, 1, 2, 2, 3]));
     let mut mix = Mix { focuses, settings: Vec::new() };
     mix.settings = settings::enable(&mix, &mut random);
-    let nodes = if mix.has(Failover, 6, &mut random) { 3 } else { 1 };
+    let nodes = if mix.has(Failover, if mix.focuses.contains(&Streams) { 2 } else { 6 }, &mut random) {
+        3
+    } else {
+        1
+    };
+    let latency = (nodes > 1 && random.one_in(2)).then_some(20);
     // These are the smallest limits that the manual supports, and filling larger ones would only take longer.
     let (memory_mib, volume_mib) = (if nodes == 1 { 64 } else { 128 }, 128);
     let (queues, clients, steps) = Default::default();
-    let mut plan = Plan { seed, nodes, memory_mib, volume_mib, bug: None, queues, clients, steps };
+    let mut plan = Plan { seed, nodes, memory_mib, volume_mib, latency, bug: None, queues, clients, steps };
     topology::draw(&mut plan, &mix, &mut random);
     steps::draw(&mut plan, &mix, random);
     plan

@@ -86,7 +86,9 @@ pub(super) fn enable(mix: &Mix, random: &mut Random) -> Vec<&'static Setting> {
     let count = random.below(if mix.focuses.is_empty() { 7 } else { 3 }) as usize;
     let mut enabled: Vec<_> = tables.iter().cycle().take(count).map(|rows| pick(random, rows)).collect();
     if mix.has(Focus::DeadLetters, 12, random) {
-        enabled.extend(named(&["x-dead-letter-exchange", pick(random, &deaths)]));
+        enabled.extend(named(&["x-dead-letter-exchange"]));
+        // Otherwise, messages die by their own time to live, or are rejected.
+        enabled.extend(named(&[pick(random, &deaths)]).into_iter().filter(|_| !random.one_in(3)));
         enabled.extend(named(&["x-dead-letter-strategy"]).into_iter().filter(|_| random.one_in(2)));
     }
     if mix.focuses.contains(&Focus::Deduplication) {

@@ -2,8 +2,8 @@
 
 use super::{Focus, Mix, pick, position, settings, subset};
 use crate::plan::{
-    Action, Batch, Fault, MIB, Order, Plan, Protocol, Publishing, Revocation, Role, Settling, Start, Step,
-    User,
+    Action, Batch, Condition, Fault, MIB, Order, Plan, Protocol, Publishing, Queue, Revocation, Role,
+    Settling, Start, Step, User,
 };
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::settings::Setting;
@@ -22,9 +22,16 @@ enum Kind {
     FillQueue,
     EndTransaction,
     Consume,
+    Work,
+    Read,
+    Poll,
+    Reject,
+    Cancel,
+    Watch,
     Purge,
     Configure,
     Operate,
+    Replicate,
     Repair,
     Bridge,
     Confirm,
@@ -38,6 +45,7 @@ enum Kind {
     Limit,
     Restore,
     Fault,
+    Crash,
     Heal,
     Wait,
 }
@@ -50,17 +58,41 @@ struct Drawer<'a> {
     /// The values from which messages get their delay, and their own time to live.
     delays: &'static [u64],
     lives: &'static [u64],
+    /// What its consumers may do.
+    settlings: Vec<Settling>,
     /// The number of queues with [`Role::Work`], which are the first ones.
     work_queues: usize,
 }
 
-/// The kinds of the first steps, and those of the others.
-fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> (Vec<Kind>, Vec<Kind>) {
+/// The kinds of the first steps. They create the state that a focus is about, which later steps would rarely build by
+/// chance before they destroy it.
+fn opening(random: &mut Random, mix: &Mix) -> Vec<Kind> {
     use Kind::*;
-    // Applications usually start their consumers first.
-    let mut first = [Consume, Publish][usize::from(random.one_in(2))..].to_vec();
+    let focus =
+        if mix.focuses.is_empty() || random.one_in(3) { None } else { Some(pick(random, &mix.focuses)) };
+    let mut first = match focus {
+        Some(Focus::Administration) => vec![Publish, Configure, Wait],
+        Some(Focus::DeadLetters | Focus::Deduplication) => match random.below(3) {
+            0 => vec![Publish, Bridge, Wait, Bridge],
+            1 => vec![Publish, Configure, Wait],
+            _ => vec![Publish, Reject, pick(random, &[Repair, Repair, Bridge])],
+        },
+        Some(Focus::Failover) => vec![Consume, Fault],
+        Some(Focus::Memory) => vec![FillMemory],
+        Some(Focus::Streams) => vec![Read, Read, Publish, Wait, Crash],
+        // Applications usually start their consumers first.
+        _ => [Consume, Publish][usize::from(random.one_in(2))..].to_vec(),
+    };
+    first.extend(mix.focuses.contains(&Focus::Disk).then_some(FillVolume));
+    first
+}
+
+/// The kinds of the other steps.
+fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> Vec<Kind> {
+    use Kind::*;
     let mut kinds = vec![Publish, Publish, Consume];
     kinds.extend(subset(random, &[EndTransaction, Purge, Stall, Leave, Count, Fault, Wait]));
+    kinds.extend([Work, Work, Poll, Cancel, Watch].into_iter().filter(|_| random.one_in(8)));
     for (focus, one_in, more) in [
         (Focus::Access, 10, &[Revoke, Operate, Configure][..]),
         (Focus::Administration, 6, &[Configure, Configure, Operate, Operate, Limit, Restore]),
@@ -74,34 +106,44 @@ fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> (Vec<Kind>, Vec
             kinds.extend([pick(random, more), pick(random, more), pick(random, more)]);
         }
     }
-    if mix.focuses.contains(&Focus::Disk) {
-        first.push(FillVolume);
-    }
-    if kinds.contains(&FillMemory) || first.contains(&FillVolume) {
+    if kinds.contains(&FillMemory) || mix.focuses.contains(&Focus::Disk) {
         kinds.extend(random.one_in(2).then_some(GiveUp));
     }
     if plan.queues.iter().any(|it| matches!(it.role, Role::DeadLetters { .. })) {
         kinds.extend([pick(random, &[Repair, Bridge]); 2]);
         kinds.push(pick(random, &[Repair, Bridge, Configure, Wait]));
     }
+    // A minute of heartbeats costs more than the rest of a plan.
+    kinds.retain(|kind| *kind != Watch || plan.nodes == 1);
+    if plan.queues.iter().any(Queue::is_local) {
+        kinds.push(Replicate);
+    }
     kinds.retain(|kind| *kind != if plan.nodes == 1 { Heal } else { Restore });
-    (first, kinds)
+    kinds
 }
 
 pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
-    let (first, mut kinds) = enabled_kinds(&mut random, plan, mix);
-    let (mut first, count) = (first.into_iter(), 4 + random.below(20) as usize);
+    let (first, mut kinds) = (opening(&mut random, mix), enabled_kinds(&mut random, plan, mix));
+    // In a short plan, no later step excuses the loss that an earlier one has caused.
+    let longest = pick(&mut random, &[3, 20, 20]);
+    let (mut count, mut first) = (random.below(longest), first.into_iter());
     let has_delays = mix.has(Focus::Memory, 3, &mut random) && !random.one_in(3);
-    let has_lives = mix.has(Focus::DeadLetters, 4, &mut random) && random.one_in(3);
+    let has_only_route = mix.settings.iter().all(|it| it.name.starts_with("x-dead-letter-"));
+    let has_lives = mix.has(Focus::DeadLetters, 4, &mut random) && (has_only_route || random.one_in(3));
+    let settlings = {
+        use Settling::*;
+        subset(&mut random, &[Acknowledge, Automatic, Automatic, RequeueOnce, Reject, Never])
+    };
     let delays: &[u64] = if has_delays { &[0, 0, 5_000, DAY] } else { &[0] };
     let lives: &[u64] = if has_lives { &[0, 1_000, 5_000, 5_000] } else { &[0] };
     let bytes_left = ((plan.volume_mib * MIB) as f64 * BUDGET) as u64;
     let work_queues = plan.queues.iter().filter(|it| it.role == Role::Work).count();
-    let mut drawer = Drawer { random, plan, mix, bytes_left, delays, lives, work_queues };
-    while drawer.plan.steps.len() < count {
+    let mut drawer = Drawer { random, plan, mix, bytes_left, delays, lives, settlings, work_queues };
+    count += first.len() as u64;
+    for _ in 0..count {
         let kind = first.next().unwrap_or_else(|| pick(&mut drawer.random, &kinds));
         // Most faults of clients and machines matter only while messages are under way.
-        if matches!(kind, Kind::Fault | Kind::Leave | Kind::Revoke) && drawer.random.one_in(2) {
+        if matches!(kind, Kind::Fault | Kind::Leave | Kind::Revoke) && !drawer.random.one_in(3) {
             drawer.add_traffic();
         } else if drawer.random.one_in(8) {
             drawer.plan.steps.push(Step::After(1 + drawer.random.below(16)));
@@ -124,7 +166,7 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
 
 impl Drawer<'_> {
     fn step(&mut self, kind: Kind) -> Step {
-        let Drawer { random, plan, work_queues, .. } = self;
+        let Drawer { random, plan, work_queues, settlings, .. } = self;
         let [client, queue, node] =
             [plan.clients.len(), *work_queues, plan.nodes].map(|count| position(random, count));
         let next = |source| plan.queues.iter().position(|it| it.role == Role::DeadLetters { source });
@@ -142,7 +184,32 @@ impl Drawer<'_> {
             Kind::Crowd => self.crowd(client, queue),
             Kind::EndTransaction if random.one_in(4) => Step::Rollback { client },
             Kind::EndTransaction => Step::Commit { client },
-            Kind::Consume => self.consume(client, either),
+            Kind::Read if plan.queues[queue].is_stream() => {
+                let client = random.below(plan.clients.len() as u64) as usize;
+                Step::Read {
+                    client,
+                    queue,
+                    start: pick(random, &[Start::StoredOrFirst, Start::StoredOrNext]),
+                }
+            }
+            Kind::Work => {
+                let results = (!random.one_in(6)).then(|| random.below(*work_queues as u64) as usize);
+                Step::Consume {
+                    client,
+                    queue,
+                    prefetch: pick(random, &[0, 1, 50]),
+                    settling: Settling::Work { results },
+                }
+            }
+            Kind::Poll | Kind::Reject => {
+                let (queue, settling) = if kind == Kind::Poll {
+                    (either, pick(random, settlings))
+                } else {
+                    (queue, Settling::Reject)
+                };
+                Step::Poll { client, queue, count: pick(random, &[3, 40]), settling }
+            }
+            Kind::Consume | Kind::Read => self.consume(client, either),
             Kind::Purge => Step::Purge { client, queue: either },
             Kind::Configure => {
                 let action = self.change_of_settings(queue);
@@ -158,17 +225,39 @@ impl Drawer<'_> {
             }
             Kind::Bridge => {
                 use Action::*;
-                let action = pick(random, &[Bridge, Bridge, Bridge, PauseBridge, ResumeBridge, DeleteBridge]);
+                let is_bridged = |queue: usize| {
+                    plan.steps.iter().any(
+                        |it| matches!(it, Step::Administer(it) if it.action == Bridge && it.queue == queue),
+                    )
+                };
+                let action = if is_bridged(any) {
+                    pick(random, &[PauseBridge, ResumeBridge, DeleteBridge])
+                } else {
+                    Bridge
+                };
                 Step::Administer(Order { user: User::Administrator, node, queue: any, action })
             }
+            Kind::Replicate => self.order(node, any, Action::Replicate),
+            _ => self.step_without_queue(kind, client, node),
+        }
+    }
+
+    fn step_without_queue(&mut self, kind: Kind, client: usize, node: usize) -> Step {
+        let Drawer { random, plan, .. } = self;
+        match kind {
             Kind::Confirm => Step::Confirm,
             Kind::Count => Step::Count,
+            Kind::Watch => Step::Watch,
             Kind::LeakChannels => Step::LeakChannels {
                 node,
                 connections: 1 + random.below(60),
                 channels: pick(random, &[500, 2_000]),
             },
             Kind::GiveUp => Step::GiveUp,
+            Kind::Cancel => Step::Cancel { client },
+            Kind::Crash => {
+                Step::Fault { node, fault: pick(random, &[Fault::Kill, Fault::PowerCut, Fault::Restart]) }
+            }
             Kind::Stall => Step::Stall { client },
             Kind::Leave => Step::Leave { client },
             Kind::Revoke => {
@@ -182,9 +271,10 @@ impl Drawer<'_> {
             Kind::Fault => Step::Fault { node, fault: fault(random, plan.nodes) },
             Kind::Heal if random.one_in(10) => Step::Forget { node, is_replaced: random.one_in(2) },
             Kind::Heal => Step::Heal,
-            Kind::Wait => {
-                Step::Wait(pick(random, &[100, 2_000, 20_000, if plan.nodes == 1 { 70_000 } else { 6_000 }]))
-            }
+            _ => Step::Wait(pick(
+                random,
+                &[100, 3_000, 6_000, 20_000, if plan.nodes == 1 { 70_000 } else { 6_000 }],
+            )),
         }
     }
 
@@ -230,7 +320,7 @@ impl Drawer<'_> {
             topic: has_topic.then(|| pick(random, &TOPICS).to_owned()),
             count,
             size,
-            is_persistent: !random.one_in(4),
+            is_persistent: !random.one_in(if delay > 0 { 2 } else { 4 }),
             delay,
             is_held: has_topic && !is_mqtt && delay > 0 && random.one_in(2),
             is_retained: false,
@@ -242,7 +332,6 @@ impl Drawer<'_> {
     }
 
     fn consume(&mut self, client: usize, queue: usize) -> Step {
-        use Settling::*;
         if self.plan.queues[queue].is_stream() && !self.random.one_in(4) {
             let start = pick(
                 &mut self.random,
@@ -250,7 +339,7 @@ impl Drawer<'_> {
             );
             return Step::Read { client, queue, start };
         }
-        let settling = pick(&mut self.random, &[Acknowledge, Automatic, RequeueOnce, Reject, Never]);
+        let settling = pick(&mut self.random, &self.settlings);
         Step::Consume { client, queue, prefetch: pick(&mut self.random, &[0, 0, 1, 50]), settling }
     }
 
@@ -267,7 +356,8 @@ impl Drawer<'_> {
     }
 
     fn change_of_settings(&mut self, queue: usize) -> Action {
-        let Drawer { random, mix, .. } = self;
+        let Drawer { random, mix, plan, .. } = self;
+        let declared: Vec<_> = plan.queues[queue].arguments.keys().cloned().collect();
         let is_operator = random.one_in(4);
         let is_allowed = if is_operator {
             |it: &Setting| it.is_for_operators
@@ -275,7 +365,8 @@ impl Drawer<'_> {
             |it: &Setting| it.policy_key().is_some()
         };
         let mut settings = settings::draw(&mix.settings, queue, is_allowed, random);
-        match random.below(5) {
+        match random.below(6) {
+            5 if !declared.is_empty() => Action::Update([(pick(random, &declared), Value::Null)].into()),
             0 => Action::DeletePolicy { is_operator },
             1 | 2 => Action::SetPolicy { is_operator, settings },
             _ => {
@@ -298,6 +389,10 @@ fn operation(random: &mut Random, has_pattern: bool) -> Action {
     use Action::*;
     let mut actions =
         vec![Purge, Purge, Delete, Pause, Resume, Discard, Deliver, Browse, Get, CloseConnections];
+    actions.extend([
+        DeleteIf(pick(random, &[Condition::Empty, Condition::Drained, Condition::Unused])),
+        Deliver,
+    ]);
     actions.extend([Bind, Unbind, Unbind].into_iter().filter(|_| has_pattern));
     pick(random, &actions)
 }
@@ -315,7 +410,19 @@ fn fault(random: &mut Random, nodes: usize) -> Fault {
     // A single broker follows its clock, as the manual says.
     if nodes > 1 {
         let clock = ClockAhead(pick(random, &[240_000, 2 * DAY]));
-        faults.extend([pause, pause, Outage, Drain, Partition, WrongMtu, clock]);
+        faults.extend([
+            pause,
+            pause,
+            Outage,
+            Drain,
+            Partition,
+            CutLink(8_000),
+            FailingMachine,
+            FailingMachine,
+            BrokenLinks,
+            WrongMtu,
+            clock,
+        ]);
     }
     pick(random, &faults)
 }

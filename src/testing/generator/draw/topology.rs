@@ -36,8 +36,17 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
     for source in (0..count).filter(|_| has_dead_letters) {
         add_dead_letter_queues(plan, source, random);
     }
+    if plan.nodes > 1 && random.one_in(3) {
+        for queue in plan.queues.iter_mut().filter(|it| !it.is_stream() && !random.one_in(3)) {
+            queue.arguments.insert(Queue::GROUP_SIZE.to_owned(), json!(1));
+        }
+    }
     plan.clients =
         (0..2 + random.below(4)).map(|_| profile(mix, random, plan.nodes, &mut plan.queues)).collect();
+    // Most faults hit the first node, and most queues are there. Its failure must then cost no client anything.
+    if mix.focuses.contains(&Focus::Failover) && random.one_in(2) {
+        plan.clients.iter_mut().for_each(|client| client.node = client.node.max(1));
+    }
 }
 
 /// The first one may have settings, and then a second one takes its own dead letters.
@@ -72,7 +81,7 @@ fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>
     } else {
         Administrator
     };
-    let node = position(random, nodes);
+    let node = random.below(nodes as u64) as usize;
     if protocol == Mqtt {
         queues[0].pattern.get_or_insert_with(|| pick(random, &PATTERNS).to_owned());
     }

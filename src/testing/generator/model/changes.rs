@@ -2,10 +2,12 @@
 
 use super::queue::Promise;
 use super::{Address, Certainty, Connection, Entry, Model, Status};
-use crate::plan::Action;
+use crate::os;
+use crate::plan::{Action, Condition};
+use crate::report::record;
 
 const EXCHANGE: &str = "x-dead-letter-exchange";
-const LIMITS: [&str; 2] = ["x-max-length", "x-max-length-bytes"];
+pub const LIMITS: [&str; 2] = ["x-max-length", "x-max-length-bytes"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
@@ -32,6 +34,9 @@ pub struct Change<'a> {
     was_bound: Certainty,
     paused_since: Option<usize>,
     was_bridged: bool,
+    began: u64,
+    /// Whether the queue has a consumer that only the change could end.
+    is_used: bool,
     ready: Vec<usize>,
     /// The number of messages so far, if the model knows that the queue loses none of them without the change.
     known: Option<usize>,
@@ -53,9 +58,10 @@ impl Model {
         let is_known = !LIMITS.iter().any(|name| state.has(name))
             && self
                 .entries(queue)
-                .all(|(number, it, _)| it.status == Status::Confirmed && (!may_expire || is_routed(number)));
+                .all(|(number, it, _)| it.status.is_accepted() && (!may_expire || is_routed(number)));
         let (source, ready, known) =
             (self.source(queue), self.ready(queue), is_known.then_some(self.messages.len()));
+        let is_used = self.has_steady_consumer(queue);
         let state = &mut self.queues[queue];
         let (was_bound, paused_since, was_bridged) = (state.is_bound, state.paused_since, state.is_bridged);
         state.is_changing = true;
@@ -63,12 +69,24 @@ impl Model {
             Action::Bind | Action::Unbind => self.doubt_binding(queue),
             Action::Bridge => state.is_bridged = true,
             Action::Get => state.gets += 1,
+            Action::Replicate => state.is_moving = true,
             Action::Move => self.queues[source].was_moved = true,
             Action::Resume => state.paused_since = None,
             Action::CloseConnections => self.connections.iter_mut().for_each(Connection::doubt),
             _ => {}
         }
-        Change { queue, action, preview, was_bound, paused_since, was_bridged, ready, known }
+        Change {
+            queue,
+            action,
+            preview,
+            was_bound,
+            paused_since,
+            was_bridged,
+            began: os::now(),
+            is_used,
+            ready,
+            known,
+        }
     }
 
     /// The messages that the broker has not routed yet may meet either state of the binding.
@@ -123,7 +141,8 @@ impl Model {
                     self.note_purged(queue, &change.ready);
                 }
             }
-            Action::Delete => state.may_be_gone = true,
+            Action::DeleteIf(condition) if is_done => self.delete_if(*condition, &change),
+            Action::Delete | Action::DeleteIf(_) => state.may_be_gone = true,
             Action::Bind if is_done => state.is_bound = Certainty::Yes,
             Action::Unbind if is_done => state.is_bound = Certainty::No,
             Action::Pause if is_done => _ = state.paused_since.get_or_insert(messages),
@@ -131,6 +150,23 @@ impl Model {
             Action::Retry | Action::Move => self.queues[source].retries += 1,
             _ => {}
         }
+    }
+
+    /// A conditional deletion has succeeded, so its condition must have held.
+    fn delete_if(&mut self, condition: Condition, change: &Change<'_>) {
+        let has_delivered = self.all_consumers(change.queue).next().is_some();
+        let state = &mut self.queues[change.queue];
+        let is_empty = match condition {
+            Condition::Drained => true,
+            // Unacknowledged messages do not prevent this deletion.
+            Condition::Empty => !has_delivered && !state.is_bridged,
+            Condition::Unused => false,
+        };
+        if condition == Condition::Unused && change.is_used {
+            record("fate: a queue with a consumer is deleted as unused", change.queue);
+        }
+        state.empty_at = (is_empty && !state.may_be_gone && !state.is_stream()).then_some(change.began);
+        state.may_be_gone = true;
     }
 
     fn change_route(&mut self, queue: usize, origin: usize, has_route: bool) {

@@ -41,9 +41,16 @@ impl Model {
             && self.faults.iter().all(|fault| fault.start > end || fault.end < delivery.at)
     }
 
-    /// Notes that a single broker has lost what was only in its memory.
-    pub fn crash(&mut self) {
-        self.has_crashed = true;
+    /// Whether only this node stores a queue, or one for its dead letters.
+    pub fn depends_on(&self, queue: usize, node: usize) -> bool {
+        let is_there = |it: usize| self.queues[it].queue.is_local() && self.queues[it].queue.node == node;
+        !self.is_cluster || self.chain(queue).any(is_there)
+    }
+
+    /// Notes that a node has lost what was only in its memory.
+    pub fn crash(&mut self, node: usize) {
+        self.has_crashed |= !self.is_cluster;
+        let is_hit: Vec<_> = (0..self.queues.len()).map(|queue| self.depends_on(queue, node)).collect();
         // The queues for dead letters are classic ones.
         let stores_all = |queue: usize| {
             let state = &self.queues[queue];
@@ -52,9 +59,18 @@ impl Model {
         };
         let stores_all: Vec<_> = (0..self.queues.len()).map(stores_all).collect();
         self.excuse("transient", |_, message, queue| {
-            !message.is_persistent && (!stores_all[queue] || message.delay > 0)
+            is_hit[queue] && !message.is_persistent && (!stores_all[queue] || message.delay > 0)
         });
-        self.excuse("not confirmed before a crash", |_, message, _| message.status == Status::Unopposed);
+        self.excuse("not confirmed before a crash", |_, message, queue| {
+            is_hit[queue] && message.status == Status::Unopposed
+        });
+    }
+
+    /// Notes that the local queues of a node are deleted with it.
+    pub fn forget(&mut self, node: usize) {
+        for state in self.queues.iter_mut().filter(|it| it.queue.is_local() && it.queue.node == node) {
+            state.may_be_gone = true;
+        }
     }
 
     /// The messages that a backup need not contain if it begins now, and the number of the next one.
@@ -67,6 +83,7 @@ impl Model {
     }
 
     pub fn restore(&mut self, (unconfirmed, next): &(BTreeSet<usize>, usize)) {
+        self.is_restored = true;
         self.excuse("newer than the backup", |number, _, _| number >= *next || unconfirmed.contains(&number));
     }
 }

@@ -7,6 +7,7 @@ pub enum Address {
     Topic(String),
     /// The same, after a delayed exchange.
     Delayed(String),
+    MissingExchange,
 }
 
 /// What a publisher knows about its message.
@@ -34,13 +35,24 @@ pub struct Message {
     pub is_retained: bool,
     pub status: Status,
     pub confirmed_at: Option<u64>,
+    /// Whether a worker has published it.
+    pub is_result: bool,
     pub entries: Vec<Entry>,
+}
+
+impl Status {
+    pub const NACKED: Status = Status::Void("it was nacked");
+    pub const RETURNED: Status = Status::Void("it was returned");
+
+    pub fn is_accepted(self) -> bool {
+        matches!(self, Status::Confirmed | Status::Unopposed)
+    }
 }
 
 impl Address {
     pub fn topic(&self) -> Option<&str> {
         match self {
-            Address::Queue(_) => None,
+            Address::Queue(_) | Address::MissingExchange => None,
             Address::Topic(key) | Address::Delayed(key) => Some(key),
         }
     }
@@ -103,6 +115,17 @@ pub struct Delivery {
     /// The entry's queue, or one for its dead letters.
     pub queue: usize,
     pub outcome: Outcome,
+}
+
+/// A delivery to a worker.
+#[derive(Clone, Copy, Debug)]
+pub struct Job {
+    pub message: usize,
+    /// The queue of its entry, and its position among the deliveries of that.
+    pub queue: usize,
+    pub delivery: usize,
+    /// The message that the worker has published for it.
+    pub result: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

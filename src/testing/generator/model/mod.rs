@@ -12,9 +12,9 @@ mod faults;
 mod message;
 mod queue;
 
-pub use changes::{Answer, Preview};
+pub use changes::{Answer, LIMITS, Preview};
 pub use connection::{Connection, Consumer, Reader};
-pub use message::{Address, Delivery, Entry, Message, Outcome, Status};
+pub use message::{Address, Delivery, Entry, Job, Message, Outcome, Status};
 pub use queue::{Certainty, QueueState};
 
 use crate::plan::{Batch, DELAYED_EXCHANGE, Profile, Protocol, Publishing, Role, User};
@@ -57,6 +57,10 @@ pub struct Model {
     pub faults: Vec<Range<u64>>,
     /// The messages of each commit that was sent.
     pub commits: Vec<Vec<usize>>,
+    /// The deliveries for which workers have published a result, and then an acknowledgement.
+    pub jobs: Vec<Job>,
+    /// Whether a backup has replaced the disk.
+    pub is_restored: bool,
 }
 
 impl Model {
@@ -99,6 +103,7 @@ impl Model {
             Address::Queue(queue) => ("", &self.queues[*queue].queue.name),
             Address::Topic(key) => ("amq.topic", key),
             Address::Delayed(key) => (DELAYED_EXCHANGE, key),
+            Address::MissingExchange => ("missing", "key"),
         }
     }
 
@@ -106,7 +111,13 @@ impl Model {
     pub fn publish(&mut self, connection: usize, batch: &Batch, address: Address, now: u64) -> usize {
         let (number, Profile { user, protocol, publishing, .. }) =
             (self.messages.len(), self.connections[connection].profile);
-        let is_forbidden = user == User::Reader || self.is_revoked(user);
+        let status = if user == User::Reader || self.is_revoked(user) {
+            Status::Void("its publisher had no permission")
+        } else if address == Address::MissingExchange {
+            Status::Void("its exchange does not exist")
+        } else {
+            Status::Unknown
+        };
         let entries = self.queues.iter().enumerate().filter_map(|(queue, state)| {
             let is_routed = match &address {
                 Address::Queue(target) if *target == queue => Certainty::Yes,
@@ -134,14 +145,17 @@ impl Model {
             time_to_live: (batch.time_to_live > 0).then_some(batch.time_to_live),
             is_retained: batch.is_retained,
             confirmed_at: None,
-            status: if is_forbidden {
-                Status::Void("its publisher had no permission")
-            } else {
-                Status::Unknown
-            },
+            status,
+            is_result: false,
             entries,
         });
         number
+    }
+
+    /// Changes the outcome of a delivery to a worker.
+    pub fn settle(&mut self, job: Job, outcome: Outcome) {
+        let entry = self.messages[job.message].entry_mut(job.queue);
+        entry.into_iter().for_each(|it| it.deliveries[job.delivery].outcome = outcome);
     }
 
     /// The messages that were routed to a queue, with their numbers.
@@ -243,6 +257,18 @@ impl Model {
     pub fn consumers(&self, queue: usize) -> impl Iterator<Item = (usize, &Consumer)> {
         self.all_consumers(queue)
             .filter(|(number, it)| it.is_active && !self.connections[*number].is_doubtful())
+    }
+
+    /// Whether a queue has a consumer that will stay, unless a step or a fault ends it.
+    pub fn has_steady_consumer(&self, queue: usize) -> bool {
+        let is_steady = |it: &Connection| {
+            let is_kept =
+                |state: &QueueState| !state.may_be_gone && !state.may_time_out() && !state.is_moving;
+            it.profile.user == User::Administrator
+                && !it.has_published
+                && it.consumers.iter().all(|it| is_kept(&self.queues[it.queue]) && !it.is_worker())
+        };
+        self.doubted_node.is_none() && self.consumers(queue).any(|(it, _)| is_steady(&self.connections[it]))
     }
 
     /// Lets unused queues expire.

@@ -28,6 +28,8 @@ pub struct QueueState {
     pub is_declared: bool,
     /// Whether it may have been deleted, or has been unused for long enough to expire.
     pub may_be_gone: bool,
+    /// When an operator began to delete it on the condition that it has no messages, if that has succeeded.
+    pub empty_at: Option<u64>,
     /// Whether an operator waits for the answer to an action on it.
     pub is_changing: bool,
     pub is_bound: Certainty,
@@ -39,6 +41,8 @@ pub struct QueueState {
     pub retries: usize,
     /// Whether an operator may have moved messages into it.
     pub was_moved: bool,
+    /// Whether it may move into a group at any time, which closes the connections of its consumers.
+    pub is_moving: bool,
     /// How often an operator has got messages and requeued them.
     pub gets: u64,
     /// Whether a bridge may have moved its messages to the queue for its dead letters.
@@ -47,8 +51,8 @@ pub struct QueueState {
     pub offsets: BTreeMap<u64, usize>,
     /// The highest offset that a stream may have stored for its named readers.
     pub stored_offset: u64,
-    /// When one of them first acknowledged a message.
-    pub first_stored_at: Option<u64>,
+    /// When they have acknowledged messages, each time with the connection and the next offset.
+    pub acknowledged: Vec<(u64, usize, u64)>,
     /// What the client of an MQTT session keeps between its connections.
     pub client_state: Rc<RefCell<SessionState>>,
     pub promise: Option<Promise>,
@@ -68,17 +72,19 @@ impl QueueState {
         QueueState {
             is_declared: false,
             may_be_gone: false,
+            empty_at: None,
             is_changing: false,
             is_bound: Certainty::No,
             routed_since: has_route.then_some(0),
             paused_since: None,
             retries: 0,
             was_moved: false,
+            is_moving: false,
             gets: 0,
             is_bridged: false,
             offsets: BTreeMap::new(),
             stored_offset: 0,
-            first_stored_at: None,
+            acknowledged: Vec::new(),
             client_state: Rc::default(),
             promise: None,
             had_paused_consumer: false,

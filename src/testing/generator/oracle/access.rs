@@ -3,11 +3,13 @@
 
 use crate::client::Task;
 use crate::model::Model;
-use crate::plan::{Action, Order, Profile, User};
-use crate::report::{Checked, reach, violation};
+use crate::plan::{Action, Order, User};
+use crate::report::{Checked, violation};
 
 pub fn check_success(task: &Task, was_revoked: bool) -> Checked {
-    if was_revoked && matches!(task, Task::Consume { .. } | Task::Read { .. } | Task::Purge(_)) {
+    if was_revoked
+        && matches!(task, Task::Consume { .. } | Task::Read { .. } | Task::Get { .. } | Task::Purge(_))
+    {
         return violation("access: a request succeeds after a revocation", format_args!("{task:?}"));
     }
     Ok(())
@@ -23,7 +25,7 @@ pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
         (_, Action::SetPolicy { is_operator: true, .. } | Action::DeletePolicy { is_operator: true }) => {
             false
         }
-        (_, Action::CloseConnections) => false,
+        (_, Action::CloseConnections | Action::Replicate) => false,
         // A policymaker needs only an entry for the virtual host.
         (User::Contractor, Action::SetPolicy { .. } | Action::DeletePolicy { .. }) if model.keeps_entry => {
             true
@@ -51,9 +53,7 @@ pub fn check_delivery(model: &Model, user: User, message: usize) -> Checked {
 }
 
 /// Any refusal for lack of resources or of a node is accepted, because the client is told of it.
-pub fn check_refusal(model: &Model, profile: Profile, code: Option<u16>, text: &str) -> Checked {
-    let Profile { protocol, user, .. } = profile;
-    reach(code.map_or(format!("refusal: {protocol:?}"), |code| format!("refusal: {code}")));
+pub fn check_refusal(model: &Model, user: User, code: Option<u16>, text: &str) -> Checked {
     let is_limited = user != User::Administrator && (user != User::Contractor || model.revocation.is_some());
     match code {
         Some(403 | 530) if !is_limited => violation("access: a permitted request is forbidden", text),

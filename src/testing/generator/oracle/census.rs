@@ -3,7 +3,7 @@
 
 use super::reasons::Reasons;
 use crate::client::Client;
-use crate::model::{Entry, Message, Model, Outcome, Status, TOLERANCE};
+use crate::model::{Address, Entry, Message, Model, Outcome, Status, TOLERANCE};
 use crate::plan::Role;
 use crate::report::{Checked, reach, record};
 use crate::world::World;
@@ -52,6 +52,18 @@ fn expect(model: &Model, queue: usize, now: u64) -> RangeInclusive<u64> {
     least..=most
 }
 
+/// The messages that must be waiting in a queue for the end of their delay.
+fn least_delayed(model: &Model, queue: usize, now: u64) -> u64 {
+    let reasons = Reasons::new(model, queue, now);
+    let waits = |(number, message, entry): &(usize, &Message, &Entry)| {
+        now + TOLERANCE < message.sent_at + message.delay
+            && message.status.is_accepted()
+            && !matches!(message.address, Address::Delayed(_))
+            && reasons.discard(*number, message, entry).is_none()
+    };
+    if reasons.state.may_be_gone { 0 } else { model.entries(queue).filter(waits).count() as u64 }
+}
+
 /// Compares the queues with the model, if nothing is under way.
 pub fn check(world: &mut World) -> Checked {
     if !world.model.is_undisturbed() || world.clients.iter().any(Client::is_waiting) || world.has_alarm()? {
@@ -64,24 +76,27 @@ pub fn check(world: &mut World) -> Checked {
     };
     let mut open: Vec<usize> = (0..world.model.queues.len()).filter(is_counted).collect();
     loop {
-        let listed: Vec<Value> = world.get(world.healthy_node(), "/api/queues?columns=name,messages")?;
+        let listed: Vec<Value> =
+            world.get(world.healthy_node(), "/api/queues?columns=name,messages,messages_delayed")?;
         let (model, now) = (&world.model, world.now());
         open.retain(|queue| {
             let Some(found) = listed.iter().find(|it| it["name"] == *model.queues[*queue].queue.name) else {
                 return false;
             };
+            let delayed =
+                (found["messages_delayed"].as_u64().unwrap_or(0), least_delayed(model, *queue, now));
             let (found, expected) = (found["messages"].as_u64(), expect(model, *queue, now));
-            let is_right = found.is_some_and(|found| expected.contains(&found));
+            let is_right = found.is_some_and(|found| expected.contains(&found)) && delayed.0 >= delayed.1;
             if is_right {
                 reach(format!(
                     "census: {}",
                     if expected.start() == expected.end() { "exact" } else { "within bounds" }
                 ));
             } else if now > end {
-                let side = if found < Some(*expected.start()) { "few" } else { "many" };
+                let side = if found > Some(*expected.end()) { "many" } else { "few" };
                 record(
                     format!("census: a queue has too {side} messages"),
-                    format_args!("{found:?} in queue {queue}, not {expected:?}"),
+                    format_args!("{found:?} in queue {queue}, not {expected:?}; delayed: {delayed:?}"),
                 );
             }
             !is_right && now <= end

@@ -1,5 +1,6 @@
 //! Fate: each accepted message is held, consumed, or discarded for a reason that the user chose. Each duplicate has a cause.
 
+use super::jobs;
 use super::reasons::Reasons;
 use crate::model::{Address, Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
 use crate::report::{reach, record};
@@ -64,7 +65,7 @@ pub fn check_return(model: &Model, number: usize) {
 pub struct Losses {
     /// Those that the broker must have counted as discards.
     pub counted: u64,
-    /// Those that a length limit or a time to live has removed.
+    /// Those from before the last change of settings that a length limit or a time to live has removed.
     pub by_limits: u64,
 }
 
@@ -109,6 +110,16 @@ fn may_pass(link: &Reasons<'_>, message: &Message, entry: &Entry, at: u64) -> bo
         || (link.may_refuse_for_good() && link.state.dead_letters_refusals())
 }
 
+fn describe_early_death(chain: &[Reasons<'_>]) -> &'static str {
+    match chain {
+        [first, ..] if first.model.has_wrong_clock => EARLY_EXPIRY,
+        [source, target, ..] if source.state.is_bridged && target.state.dead_letters_refusals() => {
+            "fate: a full queue dead-letters each attempt of a bridge"
+        }
+        _ => "fate: a dead letter has no reason",
+    }
+}
+
 fn check_deliveries(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> Result<(), String> {
     let Some(first) = entry.deliveries.first() else { return Ok(()) };
     reach(format!("fate: {}", if first.queue == entry.queue { "delivered" } else { "dead letter" }));
@@ -121,8 +132,7 @@ fn check_deliveries(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     } else if entry.is_purged {
         Err("fate: a purged message is delivered".to_owned())
     } else if !entry.deliveries.iter().all(has_reasons) {
-        Err(if chain[0].model.has_wrong_clock { EARLY_EXPIRY } else { "fate: a dead letter has no reason" }
-            .to_owned())
+        Err(describe_early_death(chain).to_owned())
     } else if chain.iter().any(|link| link.state.is_stream() || link.state.is_bridged) {
         Ok(())
     } else {
@@ -160,18 +170,19 @@ fn explain(
 }
 
 fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
-    let chain: Vec<_> = model.chain(queue).map(|link| Reasons::new(model, link, now)).collect();
+    let chain = Reasons::for_chain(model, queue, now);
     // Otherwise an entry may also have ended in a later queue.
     let (mut losses, is_plain) = (
         Losses::default(),
         chain.len() <= 2 && chain[1..].iter().all(|it| model.all_consumers(it.queue).count() <= 1),
     );
+    let promised = model.queues[queue].promise.map_or(0, |promise| promise.messages);
     for (number, message, entry) in model.entries(queue) {
         let detail = format_args!("message {number} in queue {queue}: {message:?}");
         if let Err(condition) = check_deliveries(&chain, message, entry) {
             record(condition, detail);
         }
-        if entry.is_consumed() || !matches!(message.status, Status::Confirmed | Status::Unopposed) {
+        if entry.is_consumed() || !message.status.is_accepted() {
             continue;
         }
         let reached = 1 + chain.iter().take_while(|link| may_pass(link, message, entry, now)).count();
@@ -185,7 +196,8 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
         match explain(&chain, (number, message, entry)) {
             Ok((position, reason)) => {
                 let is_by_limit = position == 0 && matches!(reason, "expired" | Reasons::LENGTH_LIMIT);
-                losses.by_limits += u64::from(is_by_limit && is_plain && chain[0].failures(entry) == 0);
+                losses.by_limits +=
+                    u64::from(is_by_limit && is_plain && number < promised && chain[0].failures(entry) == 0);
                 reach(format!("fate: {reason}"));
             }
             Err(condition) => record(condition, detail),
@@ -194,8 +206,18 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
     losses
 }
 
+/// Whether a message that no consumer has got cannot have been in its queue, because it has no reason to be missing.
+pub(super) fn was_never_stored(chain: &[Reasons<'_>], number: usize, message: &Message) -> bool {
+    message.entries.iter().all(|entry| {
+        entry.deliveries.is_empty()
+            && chain.iter().all(|link| link.absence(message, entry).is_none())
+            && explain(chain, (number, message, entry)).is_err()
+    })
+}
+
 /// Judges all messages, after every queue has been drained. Returns the losses of each queue.
 pub fn check_all(model: &mut Model, now: u64) -> Vec<Losses> {
     model.end_run();
+    jobs::check(model, now);
     (0..model.queues.len()).map(|queue| check_queue(model, queue, now)).collect()
 }

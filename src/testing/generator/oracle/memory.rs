@@ -1,14 +1,20 @@
-//! Memory: the heap of a process stays within its limit. A real process would be killed otherwise.
+//! Memory: the heap of a process stays within its limit. A real process would be killed otherwise. When the queues are
+//! empty and the clients have gone, the broker's own accounts return to zero.
 
 use crate::client::Client;
 use crate::model::{Entry, Message};
 use crate::plan::MIB;
-use crate::report::{Checked, violation};
+use crate::report::{Checked, record, violation};
 use crate::world::World;
 
 /// About what a channel takes.
 const CHANNEL_BYTES: u64 = 500;
 const CROWD: usize = 20;
+/// The holders that keep nothing for an idle broker.
+const TRANSIENT: [&str; 6] =
+    ["arriving", "transactions", "session_replay", "deliveries", "forwarding", "bridges"];
+/// Milliseconds within which a broker releases what its clients have left.
+const RELEASED_AFTER: u64 = 30_000;
 
 /// The likely cause, so that a known failure hides no other one.
 fn describe(world: &World, node: usize, limit: u64) -> &'static str {
@@ -37,6 +43,22 @@ fn describe(world: &World, node: usize, limit: u64) -> &'static str {
     } else {
         "for another reason"
     }
+}
+
+/// Ends all clients of a drained broker, and waits for its accounts.
+pub fn check_idle(world: &mut World) -> Checked {
+    world.clients.iter_mut().for_each(|client| client.leave(&mut world.model));
+    let leak = |world: &World| {
+        let mut holders = (0..world.plan.nodes).flat_map(|node| world.site.memory_holders(node));
+        // Other nodes return the credit for forwarded publishes in batches.
+        let allowed = |holder| if holder == "forwarding" { world.plan.memory_mib * MIB / 64 } else { 0 };
+        holders.find(|(holder, bytes)| TRANSIENT.contains(holder) && *bytes > allowed(*holder))
+    };
+    world.run_until(RELEASED_AFTER, |world| leak(world).is_none())?;
+    if let Some((holder, bytes)) = leak(world) {
+        record(format!("memory: an idle broker still counts bytes as {holder}"), bytes);
+    }
+    Ok(())
 }
 
 pub fn check(world: &World) -> Checked {

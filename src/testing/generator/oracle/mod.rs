@@ -1,15 +1,17 @@
-//! The oracles. `access`, `content`, `memory`, `order` and `streams` judge each event, and `census` the state between two
-//! steps. The others run after the last step:
+//! The oracles. `access`, `content`, `disk`, `memory`, `order` and `streams` judge each event, and `census` and `warnings` the state
+//! between two steps. The others run after the last step:
 //!
 //! - `truth` judges the broker while the last fault and the stalled clients are still there.
 //! - `progress` then heals everything, lets `wills` judge the retained messages, and drains the queues.
-//! - `fate` accounts for every message, with the rules of `reasons`.
+//! - `fate` accounts for every message, with the rules of `reasons` and `jobs`.
 //! - `reports` compares the losses with the broker's counts and previews.
 
 pub mod access;
 pub mod census;
 pub mod content;
+pub mod disk;
 pub mod fate;
+mod jobs;
 pub mod memory;
 pub mod order;
 pub mod progress;
@@ -17,4 +19,5 @@ mod reasons;
 pub mod reports;
 pub mod streams;
 pub mod truth;
+pub mod warnings;
 mod wills;

@@ -1,6 +1,7 @@
 //! Order: the only consumer of a queue gets the messages of one publisher in the order in which they were sent.
 
 use crate::model::Model;
+use crate::plan::Publishing;
 use crate::report::record;
 use std::collections::BTreeMap;
 
@@ -25,7 +26,17 @@ impl Order {
             return;
         }
         if let Some(last) = self.0.insert((queue, message.connection), number).filter(|last| *last > number) {
-            record("order: a message is overtaken", format_args!("{number} after {last} in queue {queue}"));
+            let publisher = &model.connections[message.connection];
+            let is_repeated = publisher.has_ended && publisher.profile.publishing == Publishing::ExactlyOnce;
+            let what = if is_repeated && model.has_failed_over {
+                "an MQTT publish that is repeated after a failover"
+            } else {
+                "a message"
+            };
+            record(
+                format!("order: {what} is overtaken"),
+                format_args!("{number} after {last} in queue {queue}"),
+            );
         }
     }
 }

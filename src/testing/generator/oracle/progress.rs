@@ -144,14 +144,17 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
                 .find(is_listed)
                 .is_some_and(|it| it["messages_unacknowledged"].as_u64() > Some(0))
     });
+    let has_dead_letters = queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0));
     if has("memory_alarm") && world.has_open_transaction() {
         "progress: an open transaction keeps the memory alarm on"
-    } else if has("disk_alarm") && queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0)) {
+    } else if has("disk_alarm") && has_dead_letters {
         "progress: dead letters wait for the disk space that they occupy"
     } else if has("disk_alarm") && (0..world.model.queues.len()).any(has_expired_messages) {
         "progress: expired messages that wait for disk space stop the consumers"
     } else if (has("memory_alarm") || has("disk_alarm")) && repeats_publish {
         "progress: an alarm blocks the acknowledgements of an MQTT session that repeats a publish"
+    } else if has("memory_alarm") && has_dead_letters {
+        "progress: dead letters wait for the memory that they occupy"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
     } else if has("disk_alarm") {

@@ -50,6 +50,11 @@ impl<'a> Reasons<'a> {
         Reasons { model, queue, state, source, now, may_be_full, by_key, lost_consumers, may_abandon }
     }
 
+    /// Those of a queue, and of the queues for its dead letters.
+    pub fn for_chain(model: &'a Model, queue: usize, now: u64) -> Vec<Reasons<'a>> {
+        model.chain(queue).map(|link| Reasons::new(model, link, now)).collect()
+    }
+
     /// The queue whose dead letters it takes.
     fn feeder(&self) -> Option<&QueueState> {
         if let Role::DeadLetters { source } = self.state.queue.role {
@@ -79,11 +84,12 @@ impl<'a> Reasons<'a> {
         let (state, age) = (self.state, at - message.sent_at + TOLERANCE);
         // A dead letter has lost its own time to live, but a bridge keeps it.
         let own = message.time_to_live.filter(|_| self.feeder().is_none_or(|_| self.source.is_bridged));
+        let delay = if self.source.is_stream() { 0 } else { message.delay };
         let mut lives = state.least("x-message-ttl").into_iter().chain(own);
         let reason = first_that_applies([
             (entry.deliveries_from(self.queue).any(|it| it.outcome == Outcome::Rejected), "rejected"),
             (state.least("x-delivery-limit").is_some_and(|it| self.failures(entry) > it), "delivery limit"),
-            (lives.any(|ttl| message.delay + ttl <= age), "expired"),
+            (lives.any(|ttl| delay + ttl <= age), "expired"),
             (self.may_be_full && state.may_drop_head(), Reasons::LENGTH_LIMIT),
         ]);
         reason.filter(|_| !state.is_stream())
@@ -96,6 +102,13 @@ impl<'a> Reasons<'a> {
             && message.delay == 0
             && self.failures(entry) == 0
             && self.source.retries == 0
+    }
+
+    /// Whether a message had reached the queue before the queue was deleted as empty.
+    fn prevents_deletion(&self, message: &Message) -> bool {
+        self.state.empty_at.zip(message.confirmed_at).is_some_and(|(deleted, confirmed)| confirmed < deleted)
+            && !matches!(message.address, Address::Delayed(_))
+            && self.state.retries == 0
     }
 
     /// Why an entry may be missing without a count of its queue.
@@ -112,7 +125,7 @@ impl<'a> Reasons<'a> {
         entry.excuse.filter(|excuse| *excuse != Entry::PURGED).or(first_that_applies([
             (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
             (keeps_retries && self.failures(entry) > 0, "retry not due"),
-            (state.may_be_gone, "queue deleted"),
+            (state.may_be_gone && !self.prevents_deletion(message), "queue deleted"),
             (state.is_bridged && self.feeder().is_some() && is_too_large, "parked by a bridge"),
             (is_silent && self.model.has_failed_over, "not confirmed before a failover"),
             (self.may_abandon || has_qos_0, "lost with a consumer without acknowledgements"),

@@ -2,6 +2,7 @@
 
 use super::fate::Losses;
 use super::truth;
+use crate::model::LIMITS;
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use serde::Deserialize;
@@ -55,8 +56,12 @@ pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
             );
         }
         // Later messages can push earlier ones out.
+        let state = &model.queues[queue];
         let is_last = |messages| model.entries(queue).all(|(number, ..)| number < messages);
-        if let Some(promise) = model.queues[queue].promise.filter(|promise| is_last(promise.messages)) {
+        let is_unlimited = !LIMITS.iter().any(|name| state.has(name));
+        if let Some(promise) =
+            state.promise.filter(|it| state.retries == 0 && (is_unlimited || is_last(it.messages)))
+        {
             reach(format!(
                 "preview: {}",
                 if losses.by_limits > 0 { "with losses" } else { "without losses" }

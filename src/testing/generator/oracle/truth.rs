@@ -12,7 +12,7 @@ const LASTING: u64 = 40_000;
 /// Milliseconds within which a hung consumer must have a finding.
 const HUNG_AFTER: u64 = 300_000;
 /// Milliseconds within which a lasting condition has its warning.
-const WARNED_AFTER: u64 = 75_000;
+pub const WARNED_AFTER: u64 = 75_000;
 /// A consumer that holds this many messages is not just working on a long job.
 const HOARD: usize = 100;
 /// While messages take at most this percentage of a volume, compaction can end its alarm.
@@ -24,12 +24,12 @@ const RECORD_BYTES: u64 = 500;
 pub struct Finding {
     pub code: String,
     pub severity: String,
-    object: Object,
+    pub object: Object,
 }
 
 #[derive(Debug, Deserialize)]
-struct Object {
-    name: String,
+pub struct Object {
+    pub name: String,
 }
 
 impl Finding {
@@ -74,7 +74,7 @@ pub fn check_under_faults(world: &mut World) -> Checked {
 pub fn check_redundancy(world: &mut World) -> Checked {
     if world.forgotten.is_none()
         || !world.is_simulated
-        || !world.model.queues.iter().any(|it| it.is_declared && !it.may_be_gone)
+        || !world.model.queues.iter().any(|it| it.is_declared && !it.may_be_gone && !it.queue.is_local())
     {
         return Ok(());
     }
@@ -88,10 +88,13 @@ pub fn check_redundancy(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// With one of three nodes failing, a client of another node gets an answer from every replicated queue.
+/// With one of three nodes failing, a client of another node gets an answer from every queue that does not need that node.
 fn check_majority_serves(world: &mut World) -> Checked {
-    let queues = (0..world.plan.queues.len()).filter(|it| world.plan.queues[*it].role == Role::Work);
-    let queues: Vec<usize> = queues.collect();
+    let is_served = |queue: &usize| {
+        world.plan.queues[*queue].role == Role::Work
+            && !world.fault.is_some_and(|(node, _)| world.model.depends_on(*queue, node))
+    };
+    let queues: Vec<usize> = (0..world.plan.queues.len()).filter(is_served).collect();
     let batch =
         Batch { count: queues.len() as u64, queues, size: 5_000, is_persistent: true, ..Batch::default() };
     let probe = world.add_client(Profile::administrator(world.healthy_node()), [Task::Publish(batch)]);
@@ -161,6 +164,9 @@ fn check_stops_are_explained(world: &mut World) -> Checked {
 
 /// The broker ends the connection of a client that has gone, even if it has blocked it.
 pub fn check_departures(world: &mut World) -> Checked {
+    if !world.model.is_cluster {
+        world.heal()?;
+    }
     if !world.has_alarm()? {
         return Ok(());
     }

@@ -52,6 +52,14 @@ pub trait Site {
     fn replace_disk(&mut self, node: usize, files: Files) -> Checked;
     /// The most memory that the node's process is known to have used, in bytes.
     fn peak_memory(&self, node: usize) -> u64;
+    /// The bytes that a running node counts for each holder, if they are known.
+    fn memory_holders(&self, _node: usize) -> Vec<(&'static str, u64)> {
+        Vec::new()
+    }
+    /// Since when a write of the node has waited for disk space, if that is known.
+    fn blocked_since(&self, _node: usize) -> Option<u64> {
+        None
+    }
     fn is_disk_full(&self, node: usize) -> bool;
 }
 

@@ -29,6 +29,8 @@ impl Simulated {
         let (mut random, time) = (Random::new(plan.seed), TrueTime::default());
         let mut network = Network::new(time.clone(), Random::new(random.below(u64::MAX)), TRACE.clone());
         network.window = WINDOW;
+        let links = (0..plan.nodes).flat_map(|from| (0..plan.nodes).map(move |to| (from, to)));
+        network.delays.extend(links.filter_map(|link| Some((link, plan.latency?))));
         let network = Arc::new(Mutex::new(network));
         let nodes = (0..plan.nodes).map(|node| Node::new(node, plan, &network, &mut random)).collect();
         Simulated { nodes, interface: Interface::listen(&network, CLIENTS), network, time }
@@ -59,11 +61,12 @@ impl Site for Simulated {
     }
 
     fn begin(&mut self, number: usize, fault: Fault) {
-        let others = (0..self.nodes.len()).filter(|other| *other != number);
+        let count = self.nodes.len();
+        let others = (0..count).filter(|other| *other != number);
         let links = others.flat_map(|other| [(number, other), (other, number)]);
         let (node, none) = (&mut self.nodes[number], Faults::default());
         match fault {
-            Fault::Kill => node.kill(),
+            Fault::Kill | Fault::FailingMachine => node.kill(),
             Fault::PowerCut | Fault::Outage => node.cut_power(),
             Fault::Restart => node.stop(),
             Fault::FailingSync(after) => node.break_disk(Faults { failing_sync: Some(after), ..none }),
@@ -72,6 +75,11 @@ impl Site for Simulated {
             Fault::Pause(_) => node.is_paused = true,
             Fault::Drain => {}
             Fault::Partition => self.network.lock().cuts.extend(links),
+            Fault::CutLink(_) => {
+                let next = (number + 1) % count;
+                self.network.lock().cuts.extend([(number, next), (next, number)]);
+            }
+            Fault::BrokenLinks => self.network.lock().break_connections(count),
             Fault::WrongMtu => self.network.lock().narrow.extend(links),
             Fault::ClockAhead(error) => node.clock_error = error,
         }
@@ -88,8 +96,16 @@ impl Site for Simulated {
         self.nodes[node].replace_disk(files)
     }
 
+    fn blocked_since(&self, node: usize) -> Option<u64> {
+        self.nodes[node].blocked_since()
+    }
+
     fn is_disk_full(&self, node: usize) -> bool {
         self.nodes[node].is_disk_full()
+    }
+
+    fn memory_holders(&self, node: usize) -> Vec<(&'static str, u64)> {
+        self.nodes[node].memory_holders()
     }
 
     fn peak_memory(&self, node: usize) -> u64 {

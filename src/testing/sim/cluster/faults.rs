@@ -60,7 +60,7 @@ impl World {
         match self.random.below(if self.plan.is_mild() { 13 } else { 20 }) {
             0..4 => {
                 self.witness.note("broken connections", format_args!("some"));
-                self.network.lock().break_connections();
+                self.network.lock().break_connections(usize::MAX);
             }
             4 | 5 => {
                 let side = 1 + self.random.below((1 << nodes) - 2);

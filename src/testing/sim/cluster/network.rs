@@ -118,9 +118,11 @@ impl Network {
         }
     }
 
-    /// Break some connections, mostly those with bytes under way. One end hears of it before the other.
-    pub fn break_connections(&mut self) {
-        let open = self.sockets.iter().filter(|(_, socket)| socket.state == State::Open);
+    /// Breaks some connections among the first `nodes` addresses, mostly those with bytes in transit. One end notices it
+    /// before the other.
+    pub fn break_connections(&mut self, nodes: usize) {
+        let is_eligible = |it: &Socket| it.state == State::Open && it.route.0.max(it.route.1) < nodes;
+        let open = self.sockets.iter().filter(|(_, socket)| is_eligible(socket));
         let chosen = open.filter(|(_, socket)| self.random.one_in(if socket.unread > 0 { 2 } else { 12 }));
         for (number, route) in chosen.map(|(number, socket)| (*number, socket.route)).collect::<Vec<_>>() {
             // Without the acceptance, the reset would say that nobody listens.

@@ -27,8 +27,6 @@ use tokio::task::JoinHandle;
 
 /// What is added to a node's number for the addresses of its ports in the simulated network.
 const PORTS: [usize; 3] = [100, 200, 300];
-/// Milliseconds that a write may wait for space. Every later record waits too, including those that would free some.
-const BLOCKED_FOR: u64 = 20_000;
 /// How often the threads that poll do their work, in milliseconds.
 const POLL_INTERVAL: u64 = 100;
 
@@ -90,6 +88,11 @@ impl Node {
         PORTS[port as usize] + self.number
     }
 
+    /// A process that stands still, or whose disk hangs, cannot end the wait.
+    pub fn blocked_since(&self) -> Option<u64> {
+        self.process.as_ref().filter(|_| !self.is_paused && !self.is_disk_hung)?.blocked_since
+    }
+
     /// Whether about as little is free as at a disk alarm.
     pub fn is_disk_full(&self) -> bool {
         self.disks[0].unused() <= self.volume_bytes / 4
@@ -98,6 +101,10 @@ impl Node {
     /// The most heap that the process has used, in bytes.
     pub fn peak_memory(&self) -> u64 {
         self.process.as_ref().map_or(0, |process| HEAP.peak(process.account))
+    }
+
+    pub fn memory_holders(&self) -> Vec<(&'static str, u64)> {
+        self.process.as_ref().map_or_default(|process| process.embedded.broker.memory().report().holders)
     }
 
     pub fn start(&mut self) -> Checked {
@@ -201,9 +208,6 @@ impl Node {
         let Some(process) = self.process.as_mut().filter(|_| !self.is_paused) else { return Ok(false) };
         os::set_clock_error(self.clock_error);
         let has_worked = HEAP.charge(process.account, || process.run(self.is_disk_hung));
-        if process.blocked_since.is_some_and(|since| os::now() > since + BLOCKED_FOR) {
-            return violation("disk: an append waits for space", format_args!("node {}", self.number));
-        }
         match process.exit_reason.get() {
             Some(_) if self.has_broken_disk => self.end(false, true),
             Some(reason) => return violation("progress: a broker exits", reason),
