@@ -13,9 +13,9 @@ from support.steps import wait_depth
 PROPERTIES = [{}, {"message_id": "a"}, {"message_id": "b"}, {"headers": {"abc": []}}, {"headers": {"BCC": []}}]
 
 
-def encode_publish(queue, properties, body):
+def encode_publish(queue, properties, body, exchange=""):
     header = struct.pack(">HHQ", 60, 0, len(body)) + b"".join(spec.BasicProperties(**properties).encode())
-    method = encode_method(spec.Basic.Publish(routing_key=queue))
+    method = encode_method(spec.Basic.Publish(exchange=exchange, routing_key=queue))
     return encode_frame(METHOD, 1, method) + encode_frame(HEADER, 1, header) + (body and encode_frame(BODY, 1, body))
 
 
@@ -55,3 +55,19 @@ def test_a_wrong_frame_end_in_a_run_closes_the_connection(raw, queue):
     publisher.open_channel()
     publisher.send(publish * 10 + publish[:-1] + b"\0")
     publisher.connection_closed_with(501)
+
+
+def test_a_refused_publish_cancels_only_the_acknowledgements_after_it(raw, channel, queue, names):
+    worker = raw()
+    worker.open_channel()
+    for job in (b"done", b"refused"):
+        worker.publish(1, "", queue, job)
+    wait_depth(channel, queue, 2)
+    for _ in range(2):
+        worker.method(1, spec.Basic.Get(queue=queue))
+        worker.expect_content(1, spec.Basic.GetOk)
+    first, second = (encode_frame(METHOD, 1, encode_method(spec.Basic.Ack(tag))) for tag in (1, 2))
+    worker.send(first + encode_publish(queue, {}, b"result", exchange=names.exchange()) + second)
+    worker.channel_closed_with(1, 404)
+    wait_depth(channel, queue, 1)
+    assert [channel.basic_get(queue, auto_ack=True)[2] for _ in range(2)] == [b"refused", None]
