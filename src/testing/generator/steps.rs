@@ -57,6 +57,10 @@ impl World {
     }
 
     fn begin(&mut self, step: Step) -> Checked {
+        // These need answers, which a single broker with a failing disk may not give.
+        if !self.model.is_cluster && matches!(step, Step::GiveUp | Step::Watch | Step::Revoke(_)) {
+            self.heal()?;
+        }
         match step {
             Step::Crowd { count, step, stalls } => self.add_crowd(count, *step, stalls)?,
             Step::LeakChannels { node, connections, channels } => {
@@ -139,9 +143,6 @@ impl World {
     fn revoke(&mut self, revocation: Revocation) -> Checked {
         if self.model.revocation.is_some() || !self.has_contractor() {
             return Ok(());
-        }
-        if !self.model.is_cluster {
-            self.heal()?;
         }
         (self.model.revocation, self.model.keeps_entry) =
             (Some(false), revocation == Revocation::EmptyPatterns);

@@ -59,7 +59,8 @@ impl Mix {
 pub fn plan(seed: u64) -> Plan {
     use Focus::*;
     let mut random = Random::new(seed);
-    let all = [Access, Administration, DeadLetters, Deduplication, Disk, Failover, Memory, Mqtt, Streams];
+    let all =
+        [Access, Administration, DeadLetters, Deduplication, Disk, Failover, Failover, Memory, Mqtt, Streams];
     // Dead letters meet all other areas.
     let mut focuses = vec![pick(&mut random, &all), pick(&mut random, &all), DeadLetters];
     focuses.truncate(pick(&mut random, &[0, 1, 2, 2, 3]));

@@ -30,6 +30,7 @@ enum Kind {
     Watch,
     Purge,
     Configure,
+    Unset,
     Operate,
     Replicate,
     Repair,
@@ -74,10 +75,10 @@ fn opening(random: &mut Random, mix: &Mix) -> Vec<Kind> {
         Some(Focus::Administration) => vec![Publish, Configure, Wait],
         Some(Focus::DeadLetters | Focus::Deduplication) => match random.below(3) {
             0 => vec![Publish, Bridge, Wait, Bridge],
-            1 => vec![Publish, Configure, Wait],
+            1 => vec![Publish, Unset, Wait],
             _ => vec![Publish, Reject, pick(random, &[Repair, Repair, Bridge])],
         },
-        Some(Focus::Failover) => vec![Consume, Fault],
+        Some(Focus::Failover) => vec![Consume, pick(random, &[Fault, Crash])],
         Some(Focus::Memory) => vec![FillMemory],
         Some(Focus::Streams) => vec![Read, Read, Publish, Wait, Crash],
         // Applications usually start their consumers first.
@@ -143,7 +144,8 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
     for _ in 0..count {
         let kind = first.next().unwrap_or_else(|| pick(&mut drawer.random, &kinds));
         // Most faults of clients and machines matter only while messages are under way.
-        if matches!(kind, Kind::Fault | Kind::Leave | Kind::Revoke) && !drawer.random.one_in(3) {
+        if matches!(kind, Kind::Fault | Kind::Crash | Kind::Leave | Kind::Revoke) && !drawer.random.one_in(3)
+        {
             drawer.add_traffic();
         } else if drawer.random.one_in(8) {
             drawer.plan.steps.push(Step::After(1 + drawer.random.below(16)));
@@ -211,8 +213,8 @@ impl Drawer<'_> {
             }
             Kind::Consume | Kind::Read => self.consume(client, either),
             Kind::Purge => Step::Purge { client, queue: either },
-            Kind::Configure => {
-                let action = self.change_of_settings(queue);
+            Kind::Configure | Kind::Unset => {
+                let action = self.change_of_settings(queue, kind == Kind::Unset);
                 self.order(node, queue, action)
             }
             Kind::Operate => {
@@ -256,7 +258,9 @@ impl Drawer<'_> {
             Kind::GiveUp => Step::GiveUp,
             Kind::Cancel => Step::Cancel { client },
             Kind::Crash => {
-                Step::Fault { node, fault: pick(random, &[Fault::Kill, Fault::PowerCut, Fault::Restart]) }
+                use Fault::*;
+                let crashes = [Kill, PowerCut, Restart, FailingMachine, FailingMachine];
+                Step::Fault { node, fault: pick(random, &crashes[..if plan.nodes == 1 { 3 } else { 5 }]) }
             }
             Kind::Stall => Step::Stall { client },
             Kind::Leave => Step::Leave { client },
@@ -278,11 +282,15 @@ impl Drawer<'_> {
         }
     }
 
-    /// A client begins to publish steadily, and the next step comes in between.
+    /// A client begins to publish steadily, also for the newest consumer, and the next step comes in between.
     fn add_traffic(&mut self) {
         let mut step = self.step(Kind::Publish);
         if let Step::Publish { batch, .. } = &mut step {
             (batch.count, batch.is_paced) = (60, true);
+            batch.queues.extend(self.plan.steps.iter().rev().find_map(|step| match step {
+                Step::Consume { queue, .. } if *queue < self.work_queues => Some(*queue),
+                _ => None,
+            }));
         }
         self.plan.steps.extend([step, Step::After(10 + self.random.below(40))]);
     }
@@ -355,7 +363,7 @@ impl Drawer<'_> {
         Step::Crowd { count, step: Box::new(step), stalls }
     }
 
-    fn change_of_settings(&mut self, queue: usize) -> Action {
+    fn change_of_settings(&mut self, queue: usize, unsets: bool) -> Action {
         let Drawer { random, mix, plan, .. } = self;
         let declared: Vec<_> = plan.queues[queue].arguments.keys().cloned().collect();
         let is_operator = random.one_in(4);
@@ -365,7 +373,7 @@ impl Drawer<'_> {
             |it: &Setting| it.policy_key().is_some()
         };
         let mut settings = settings::draw(&mix.settings, queue, is_allowed, random);
-        match random.below(6) {
+        match if unsets { 5 } else { random.below(6) } {
             5 if !declared.is_empty() => Action::Update([(pick(random, &declared), Value::Null)].into()),
             0 => Action::DeletePolicy { is_operator },
             1 | 2 => Action::SetPolicy { is_operator, settings },

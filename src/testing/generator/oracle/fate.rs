@@ -3,6 +3,7 @@
 use super::jobs;
 use super::reasons::Reasons;
 use crate::model::{Address, Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
+use crate::plan::Publishing;
 use crate::report::{reach, record};
 use serde_json::Value;
 
@@ -76,7 +77,12 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
         || state.retries > 0
         || matches!(message.address, Address::Delayed(_))
         || message.is_retained;
-    if has_moved && !model.is_undisturbed() {
+    // A queue delivers before its disk has the message, and an MQTT client repeats what was not confirmed. Only a
+    // subscriber with QoS 2 is spared that duplicate.
+    let is_repeated = model.connections[message.connection].profile.publishing == Publishing::ExactlyOnce
+        && message.confirmed_at.is_none_or(|at| deliveries[0].at < at)
+        && !state.queue.has_qos_2;
+    if (has_moved || is_repeated) && !model.is_undisturbed() {
         return Ok(());
     }
     let unflagged =

@@ -164,9 +164,6 @@ fn check_stops_are_explained(world: &mut World) -> Checked {
 
 /// The broker ends the connection of a client that has gone, even if it has blocked it.
 pub fn check_departures(world: &mut World) -> Checked {
-    if !world.model.is_cluster {
-        world.heal()?;
-    }
     if !world.has_alarm()? {
         return Ok(());
     }
