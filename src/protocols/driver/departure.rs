@@ -2,15 +2,17 @@
 //!
 //! A blocked socket is not read, so its end of stream is not seen. The socket is therefore checked at intervals. Once the
 //! client has left, the adapter is unblocked and the rest of the input is handled as usual, except that the engine
-//! discards the publishes that it has no room for.
+//! discards the publishes that it has no room for. The acknowledgements after such a publish have no effect, because it
+//! may have been the result of their jobs.
 
 use crate::Driver;
 use crate::sessions::Sessions;
 use crate::socket::Socket;
 use fairlead_adapter::Adapter;
 use fairlead_engine::Connection;
-use fairlead_kernel::Time;
-use fairlead_kernel::session::{Event, Publish};
+use fairlead_kernel::session::{Event, Outcome, Publish, Request};
+use fairlead_kernel::{SessionId, Time};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The runtime cannot wake a task for the end of a stream that has unread bytes, so the socket is polled.
@@ -33,6 +35,8 @@ pub(crate) struct Departure {
     /// The nacks of discarded publishes. In some protocols a nack ends the connection, so they wait until the later
     /// publishes are counted too.
     nacks: Vec<Event>,
+    /// The sessions of the discarded publishes.
+    failed_sessions: BTreeSet<SessionId>,
 }
 
 impl Departure {
@@ -61,7 +65,24 @@ impl Departure {
         now: Time,
         events: &mut Vec<Event>,
     ) -> bool {
-        self.is_discarding(engine) && engine.discard_publishes(publishes, now, events, &mut self.nacks)
+        let is_discarded =
+            self.is_discarding(engine) && engine.discard_publishes(publishes, now, events, &mut self.nacks);
+        if is_discarded {
+            self.failed_sessions.extend(publishes.iter().map(|publish| publish.session));
+        }
+        is_discarded
+    }
+
+    /// Turns a settlement that would remove messages into a requeue, if a publish of its session was discarded.
+    #[inline]
+    pub(crate) fn keep_deliveries(&self, session: SessionId, request: &mut Request) {
+        if self.has_left
+            && let Request::Settle { outcome: outcome @ (Outcome::Accepted | Outcome::Rejected), .. } =
+                request
+            && self.failed_sessions.contains(&session)
+        {
+            *outcome = Outcome::Returned;
+        }
     }
 }
 

@@ -271,8 +271,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         }
     }
 
-    fn execute(&mut self, engine: &mut Connection, session: SessionId, request: Request, now: Time) {
+    fn execute(&mut self, engine: &mut Connection, session: SessionId, mut request: Request, now: Time) {
         self.has_used_engine = true;
+        self.departure.keep_deliveries(session, &mut request);
         self.status.note_request(&request);
         if let Some(traces) = &mut self.traces {
             traces.note_request(session, &request);
