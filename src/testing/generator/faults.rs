@@ -70,11 +70,13 @@ impl World {
     }
 
     /// Removes a node from its cluster, and may start it again with an empty disk.
-    pub fn forget(&mut self, node: usize, is_replaced: bool) -> Checked {
-        self.begin_fault(node, Fault::Kill)?;
+    pub fn forget(&mut self, node: usize, is_replaced: bool, redeclares: bool) -> Checked {
+        if self.fault != Some((node, Fault::Kill)) {
+            self.begin_fault(node, Fault::Kill)?;
+        }
         self.run_until(5_000, |_| false)?;
-        self.model.forget(node);
-        self.command_node("forget", node)?;
+        self.model.forget(node, redeclares);
+        self.command_node(if redeclares { "forget/redeclare" } else { "forget" }, node)?;
         self.has_lost_replicas = true;
         if is_replaced {
             self.site.replace_disk(node, Files::new())?;
@@ -110,6 +112,7 @@ impl World {
         let Some((node, fault)) = self.fault.take() else { return Ok(()) };
         note(format_args!("{fault:?} of node {node} ends"));
         self.site.end(node);
+        self.reconnect_at = None;
         match fault {
             Fault::Drain => self.command_node("resume", node)?,
             // A broker keeps a time that was too late until it restarts.

@@ -36,6 +36,7 @@ impl Plan {
             Step::Publish { batch, .. } => Some(batch.clone()),
             Step::Crowd { step, .. } if let Step::Publish { batch, .. } = &**step => Some(batch.clone()),
             Step::Consume { settling: Settling::Work { results }, .. } => Some(Batch::result(*results)),
+            Step::Consume { settling: Settling::Continue, queue, .. } => Some(Batch::result(Some(*queue))),
             _ => None,
         })
     }
@@ -184,6 +185,14 @@ pub enum Settling {
     Work {
         results: Option<usize>,
     },
+    /// A worker that acknowledges a job, and then publishes a successor with the same id to the same queue.
+    Continue,
+}
+
+impl Settling {
+    pub fn is_worker(self) -> bool {
+        matches!(self, Settling::Work { .. } | Settling::Continue)
+    }
 }
 
 /// Where the reader of a stream begins. Those that use a stored offset have the same name.
@@ -415,11 +424,16 @@ pub enum Step {
         fault: Fault,
     },
     Heal,
+    /// The network works again after this time, which may be while the next step waits for an answer.
+    ReconnectIn(u64),
     /// The node is killed, and removed from its cluster. It may join again with an empty disk. Later faults are skipped.
     Forget {
         node: usize,
         #[serde(default)]
         is_replaced: bool,
+        /// Whether its local queues are emptied instead of deleted.
+        #[serde(default)]
+        redeclares: bool,
     },
     /// A single broker is backed up, and then restored from that backup.
     Restore,

@@ -78,10 +78,11 @@ impl World {
             Step::Confirm => self.confirm()?,
             Step::Revoke(revocation) => self.revoke(revocation)?,
             Step::Fault { .. } | Step::Forget { .. } if self.has_lost_replicas => {}
-            Step::Forget { node, is_replaced } => self.forget(node, is_replaced)?,
+            Step::Forget { node, is_replaced, redeclares } => self.forget(node, is_replaced, redeclares)?,
             Step::Fault { node, fault } => self.begin_fault(node, fault)?,
             Step::Restore => self.restore()?,
             Step::Heal => self.heal()?,
+            Step::ReconnectIn(time) => self.reconnect_at = Some(self.now() + time),
             Step::Limit { is_stored, bytes } => {
                 let request =
                     format!("PUT /api/vhost-limits/%2F/max-{}bytes", if is_stored { "stored-" } else { "" });
@@ -100,17 +101,25 @@ impl World {
     }
 
     fn assign(&mut self, client: usize, task: Task) {
-        let own @ Profile { protocol, node, user, .. } = self.plan.clients[client];
+        let own @ Profile { protocol, node, user, publishing, .. } = self.plan.clients[client];
         let usual = Profile { user, ..Profile::administrator(node) };
         let other = match task {
             // In AMQP 1.0 and MQTT, a refused publish has no effect on the acknowledgements after it.
-            Task::Consume { settling: Settling::Work { .. }, .. } => match protocol {
-                Protocol::Amqp10 | Protocol::Mqtt => usual,
-                _ => own,
-            },
+            Task::Consume { settling: Settling::Work { .. }, .. } if protocol == Protocol::Amqp10 => usual,
+            // A commit that fails would take the acknowledgement back.
+            Task::Consume { settling: Settling::Continue, .. } if publishing == Publishing::Transactions => {
+                usual
+            }
+            Task::Consume { settling, .. } if settling.is_worker() => {
+                if protocol == Protocol::Mqtt {
+                    usual
+                } else {
+                    own
+                }
+            }
             // Only the client of AMQP 0-9-1 can purge and poll, and knows offsets.
-            Task::Purge(_) => usual,
-            Task::Read { .. } | Task::Poll { .. } if protocol != Protocol::Amqp091 => usual,
+            Task::Purge(_) | Task::Poll { .. } => usual,
+            Task::Read { .. } if protocol != Protocol::Amqp091 => usual,
             _ => return self.clients[client].tasks.push_back(task),
         };
         self.add_client(other, [task]);
@@ -156,7 +165,8 @@ impl World {
         // A change waits for a node that has failed, and the cluster may then refuse it.
         let (status, _) = self.http_as(User::Administrator, self.healthy_node(), &request, body)?;
         // A node that is cut off keeps the permissions that it last knew.
-        let is_certain = (200..300).contains(&status) && self.fault.is_none();
+        self.model.is_revocation_committed = (200..300).contains(&status);
+        let is_certain = self.model.is_revocation_committed && self.fault.is_none();
         (self.model.revocation, self.model.sent_before_revocation) =
             (Some(is_certain), self.model.messages.len());
         if revocation == Revocation::ReplaceUser && is_certain {

@@ -25,6 +25,8 @@ pub struct World {
     pub model: Model,
     /// The fault in force, with its node.
     pub fault: Option<(usize, Fault)>,
+    /// When the network works again, although the fault has not been ended.
+    pub reconnect_at: Option<u64>,
     /// The node that has been removed from the cluster.
     pub forgotten: Option<usize>,
     /// Whether another fault could stop a group.
@@ -45,6 +47,7 @@ impl World {
             clients: plan.clients.iter().copied().map(Client::new).collect(),
             model: Model::new(plan.nodes > 1),
             fault: None,
+            reconnect_at: None,
             forgotten: None,
             has_lost_replicas: false,
             previewed: None,
@@ -88,6 +91,9 @@ impl World {
     /// the time advances in steps, which grow while nothing happens.
     fn tick(&mut self) -> Checked {
         let now = self.now();
+        if self.reconnect_at.take_if(|at| *at <= now).is_some() {
+            self.site.reconnect();
+        }
         if self.site.run()? {
             self.last_work = now;
         }

@@ -97,6 +97,12 @@ impl Client {
         self.session.as_ref()?.count
     }
 
+    /// Judges what the broker has sent since the client stalled, if it has lost its permissions. It must then leave.
+    pub fn check_unread(&mut self, model: &Model) -> Checked {
+        let is_judged = self.is_stalled && model.is_revoked(self.profile.user);
+        self.session.as_mut().filter(|_| is_judged).map_or(Ok(()), |session| session.check_unread(model))
+    }
+
     /// Closes the socket, and gives up the remaining tasks.
     pub fn leave(&mut self, model: &mut Model) {
         self.tasks.clear();

@@ -131,13 +131,30 @@ impl Session {
         Ok(has_moved)
     }
 
-    fn receive(&mut self, model: &mut Model) -> Checked<bool> {
-        let (has_read, mut events, mut at) = (self.socket.read(), Vec::new(), 0);
+    /// Judges the access to the messages that a stalled client has not read. It does not count as having got them.
+    pub fn check_unread(&mut self, model: &Model) -> Checked {
+        self.socket.read();
+        self.decode()?.iter().try_for_each(|event| match event {
+            Event::Delivered { body, .. } => {
+                access::check_delivery(model, self.profile.user, content::identify(model, body)?)
+            }
+            _ => Ok(()),
+        })
+    }
+
+    fn decode(&mut self) -> Checked<Vec<Event>> {
+        let (mut events, mut at) = (Vec::new(), 0);
         let Socket { input, output, .. } = &mut self.socket;
         while let length @ 1.. = self.codec.receive(&input[at..], output, &mut events)? {
             at += length;
         }
         input.drain(..at);
+        Ok(events)
+    }
+
+    fn receive(&mut self, model: &mut Model) -> Checked<bool> {
+        let has_read = self.socket.read();
+        let mut events = self.decode()?;
         // The client closes its socket at an error, so it settles nothing that it has read together with one.
         self.is_closed =
             self.socket.has_ended || events.iter().any(|event| matches!(event, Event::Closed { .. }));
@@ -161,23 +178,34 @@ impl Session {
 
     /// Publishes the results of some jobs, and acknowledges each job at once.
     fn work(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) {
-        let Settling::Work { results } = model.connections[self.connection].consumers[0].settling else {
-            return;
-        };
+        let Consumer { queue, settling, .. } = model.connections[self.connection].consumers[0];
+        let results = if let Settling::Work { results } = settling { results } else { Some(queue) };
         let address = results.map_or(Address::MissingExchange, Address::Queue);
-        let is_declared = results.is_none_or(|queue| model.queues[queue].is_declared);
-        let transacts = self.profile.publishing == Publishing::Transactions;
-        for _ in 0..JOBS_AT_ONCE {
+        let is_declared =
+            results.is_none_or(|queue| model.queues[queue].is_declared && model.source(queue) == queue);
+        if is_declared && !self.codec.can_publish(model.route(&address), &mut self.socket.output) {
+            return;
+        }
+        // Libraries for AMQP 1.0 send their transfers before their dispositions.
+        let settles_first = settling == Settling::Continue && self.profile.protocol != Protocol::Amqp10;
+        for _ in 0..if self.profile.protocol == Protocol::Amqp10 { 1 } else { JOBS_AT_ONCE } {
             let Some((job, tag)) = self.jobs.pop_front() else { break };
-            if is_declared && !model.messages[job.message].is_result {
-                let result = self.send_message(&Batch::result(results), address.clone(), model);
-                model.messages[result].is_result = true;
-                model.jobs.push(Job { result, ..job });
+            let mut settle = Some(Command::Settle { tag: &tag, outcome: Outcome::Consumed });
+            settle.take_if(|_| settles_first).map(|it| self.codec.send(it, &mut self.socket.output));
+            if is_declared && model.messages[job.message].job.is_none() {
+                let result =
+                    model.publish(self.connection, &Batch::result(results), address.clone(), os::now());
+                model.messages[result].job = Some(job.message);
+                match settling {
+                    Settling::Continue => model.messages[result].key = model.messages[job.message].key,
+                    _ => model.jobs.push(Job { result, ..job }),
+                }
+                self.send_message(result, model);
             }
-            self.codec
-                .send(Command::Settle { tag: &tag, outcome: Outcome::Consumed }, &mut self.socket.output);
+            settle.map(|it| self.codec.send(it, &mut self.socket.output));
             model.settle(job, Outcome::Consumed);
         }
+        let transacts = self.profile.publishing == Publishing::Transactions;
         self.begin(if transacts { Task::Commit } else { Task::RoundTrip }, tasks, model);
     }
 
@@ -248,14 +276,13 @@ impl Session {
         let address = next_address(&batch, model);
         (batch.count, self.last_publish) = (batch.count - 1, os::now());
         if let Some(address) = address {
-            self.send_message(&batch, address, model);
+            let number = model.publish(self.connection, &batch, address, os::now());
+            self.send_message(number, model);
         }
         tasks.push_front(Task::Publish(batch));
     }
 
-    /// Returns the number of the message.
-    fn send_message(&mut self, batch: &Batch, address: Address, model: &mut Model) -> usize {
-        let number = model.publish(self.connection, batch, address, os::now());
+    fn send_message(&mut self, number: usize, model: &mut Model) {
         let message = &model.messages[number];
         let (route, body) = (model.route(&message.address), &content::body(number, message.size));
         self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
@@ -264,7 +291,6 @@ impl Session {
             Publishing::Confirms | Publishing::ExactlyOnce => self.unconfirmed += 1,
             Publishing::Transactions => model.connections[self.connection].uncommitted.push(number),
         }
-        number
     }
 
     fn on_event(&mut self, event: Event, model: &mut Model) -> Checked {
@@ -363,7 +389,7 @@ impl Session {
         let outcome = match settling {
             _ if is_settled => Outcome::Consumed,
             _ if self.is_closed => Outcome::Held,
-            Settling::Never | Settling::Work { .. } => Outcome::Held,
+            Settling::Never | Settling::Work { .. } | Settling::Continue => Outcome::Held,
             Settling::RequeueOnce if !is_flagged => Outcome::Requeued,
             Settling::Reject => Outcome::Rejected,
             _ => Outcome::Consumed,
@@ -384,7 +410,7 @@ impl Session {
         if let Some(entry) = model.messages[number].entry_mut(source) {
             let job =
                 Job { message: number, queue: source, delivery: entry.deliveries.len(), result: number };
-            self.jobs.extend(matches!(settling, Settling::Work { .. }).then(|| (job, tag.to_owned())));
+            self.jobs.extend(settling.is_worker().then(|| (job, tag.to_owned())));
             entry.deliveries.push(delivery);
         }
         Ok(())
@@ -404,7 +430,7 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
             queue: name(queue),
             prefetch,
             acknowledges: settling != Settling::Automatic,
-            is_worker: matches!(settling, Settling::Work { .. }),
+            is_worker: settling.is_worker(),
         },
         Task::Get { consumer } => {
             let Consumer { queue, settling, .. } = model.connections[connection].consumers[consumer];

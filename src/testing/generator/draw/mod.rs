@@ -2,8 +2,9 @@
 //! much more likely than in a plan that uses everything.
 //!
 //! - `topology`: the queues and the clients. `settings`: their arguments and policies.
-//! - `steps`: what happens to them.
+//! - `openings`, `steps`: what happens to them.
 
+mod openings;
 pub mod settings;
 mod steps;
 mod topology;
@@ -37,6 +38,9 @@ enum Focus {
     Deduplication,
     Disk,
     Failover,
+    /// The queue for dead letters refuses them, so they wait in their source.
+    FullTarget,
+    LocalQueues,
     Memory,
     Mqtt,
     Streams,
@@ -59,18 +63,32 @@ impl Mix {
 pub fn plan(seed: u64) -> Plan {
     use Focus::*;
     let mut random = Random::new(seed);
-    let all =
-        [Access, Administration, DeadLetters, Deduplication, Disk, Failover, Failover, Memory, Mqtt, Streams];
+    let all = [
+        Access,
+        Administration,
+        DeadLetters,
+        Deduplication,
+        Disk,
+        Failover,
+        Failover,
+        FullTarget,
+        LocalQueues,
+        Memory,
+        Mqtt,
+        Streams,
+    ];
     // Dead letters meet all other areas.
     let mut focuses = vec![pick(&mut random, &all), pick(&mut random, &all), DeadLetters];
     focuses.truncate(pick(&mut random, &[0, 1, 2, 2, 3]));
+    if focuses.contains(&FullTarget) || (focuses.contains(&LocalQueues) && random.one_in(2)) {
+        focuses.push(DeadLetters);
+    }
     let mut mix = Mix { focuses, settings: Vec::new() };
     mix.settings = settings::enable(&mix, &mut random);
-    let nodes = if mix.has(Failover, if mix.focuses.contains(&Streams) { 2 } else { 6 }, &mut random) {
-        3
-    } else {
-        1
-    };
+    let is_often_cluster = [Access, Streams].iter().any(|it| mix.focuses.contains(it));
+    let is_cluster = mix.focuses.contains(&LocalQueues)
+        || mix.has(Failover, if is_often_cluster { 2 } else { 6 }, &mut random);
+    let nodes = if is_cluster { 3 } else { 1 };
     let latency = (nodes > 1 && random.one_in(2)).then_some(20);
     // These are the smallest limits that the manual supports, and filling larger ones would only take longer.
     let (memory_mib, volume_mib) = (if nodes == 1 { 64 } else { 128 }, 128);

@@ -91,10 +91,14 @@ pub(super) fn enable(mix: &Mix, random: &mut Random) -> Vec<&'static Setting> {
         enabled.extend(named(&[pick(random, &deaths)]).into_iter().filter(|_| !random.one_in(3)));
         enabled.extend(named(&["x-dead-letter-strategy"]).into_iter().filter(|_| random.one_in(2)));
     }
+    if mix.focuses.contains(&Focus::FullTarget) {
+        enabled.extend(named(&["x-expires"]).into_iter().filter(|_| random.one_in(3)));
+    }
     if mix.focuses.contains(&Focus::Deduplication) {
         let kinds = [
             "x-deduplication-window",
             "x-deduplication-window",
+            "x-message-deduplication",
             "x-message-deduplication",
             "x-last-value-key",
         ];

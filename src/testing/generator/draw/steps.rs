@@ -1,4 +1,4 @@
-//! Draws the steps of a plan.
+//! Draws the steps of a plan, which follow its opening in any order.
 
 use super::{Focus, Mix, pick, position, settings, subset};
 use crate::plan::{
@@ -15,7 +15,7 @@ const DAY: u64 = 86_400_000;
 const BUDGET: f64 = 1.3;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+pub(super) enum Kind {
     Publish,
     FillMemory,
     FillVolume,
@@ -23,14 +23,11 @@ enum Kind {
     EndTransaction,
     Consume,
     Work,
-    Read,
     Poll,
-    Reject,
     Cancel,
     Watch,
     Purge,
     Configure,
-    Unset,
     Operate,
     Replicate,
     Repair,
@@ -46,15 +43,18 @@ enum Kind {
     Limit,
     Restore,
     Fault,
-    Crash,
     Heal,
     Wait,
 }
 
-struct Drawer<'a> {
-    random: Random,
-    plan: &'a mut Plan,
-    mix: &'a Mix,
+pub(super) struct Drawer<'a> {
+    pub random: Random,
+    pub plan: &'a mut Plan,
+    pub mix: &'a Mix,
+    /// The kinds of the steps after the opening, each as often as its weight.
+    kinds: Vec<Kind>,
+    /// Whether all steps use the first queue.
+    is_opening: bool,
     bytes_left: u64,
     /// The values from which messages get their delay, and their own time to live.
     delays: &'static [u64],
@@ -65,30 +65,6 @@ struct Drawer<'a> {
     work_queues: usize,
 }
 
-/// The kinds of the first steps. They create the state that a focus is about, which later steps would rarely build by
-/// chance before they destroy it.
-fn opening(random: &mut Random, mix: &Mix) -> Vec<Kind> {
-    use Kind::*;
-    let focus =
-        if mix.focuses.is_empty() || random.one_in(3) { None } else { Some(pick(random, &mix.focuses)) };
-    let mut first = match focus {
-        Some(Focus::Administration) => vec![Publish, Configure, Wait],
-        Some(Focus::DeadLetters | Focus::Deduplication) => match random.below(3) {
-            0 => vec![Publish, Bridge, Wait, Bridge],
-            1 => vec![Publish, Unset, Wait],
-            _ => vec![Publish, Reject, pick(random, &[Repair, Repair, Bridge])],
-        },
-        Some(Focus::Failover) => vec![Consume, pick(random, &[Fault, Crash])],
-        Some(Focus::Memory) => vec![FillMemory],
-        Some(Focus::Streams) => vec![Read, Read, Publish, Wait, Crash],
-        // Applications usually start their consumers first.
-        _ => [Consume, Publish][usize::from(random.one_in(2))..].to_vec(),
-    };
-    first.extend(mix.focuses.contains(&Focus::Disk).then_some(FillVolume));
-    first
-}
-
-/// The kinds of the other steps.
 fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> Vec<Kind> {
     use Kind::*;
     let mut kinds = vec![Publish, Publish, Consume];
@@ -124,10 +100,7 @@ fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> Vec<Kind> {
 }
 
 pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
-    let (first, mut kinds) = (opening(&mut random, mix), enabled_kinds(&mut random, plan, mix));
-    // In a short plan, no later step excuses the loss that an earlier one has caused.
-    let longest = pick(&mut random, &[3, 20, 20]);
-    let (mut count, mut first) = (random.below(longest), first.into_iter());
+    let kinds = enabled_kinds(&mut random, plan, mix);
     let has_delays = mix.has(Focus::Memory, 3, &mut random) && !random.one_in(3);
     let has_only_route = mix.settings.iter().all(|it| it.name.starts_with("x-dead-letter-"));
     let has_lives = mix.has(Focus::DeadLetters, 4, &mut random) && (has_only_route || random.one_in(3));
@@ -139,38 +112,61 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
     let lives: &[u64] = if has_lives { &[0, 1_000, 5_000, 5_000] } else { &[0] };
     let bytes_left = ((plan.volume_mib * MIB) as f64 * BUDGET) as u64;
     let work_queues = plan.queues.iter().filter(|it| it.role == Role::Work).count();
-    let mut drawer = Drawer { random, plan, mix, bytes_left, delays, lives, settlings, work_queues };
-    count += first.len() as u64;
-    for _ in 0..count {
-        let kind = first.next().unwrap_or_else(|| pick(&mut drawer.random, &kinds));
-        // Most faults of clients and machines matter only while messages are under way.
-        if matches!(kind, Kind::Fault | Kind::Crash | Kind::Leave | Kind::Revoke) && !drawer.random.one_in(3)
-        {
-            drawer.add_traffic();
-        } else if drawer.random.one_in(8) {
-            drawer.plan.steps.push(Step::After(1 + drawer.random.below(16)));
-        }
-        let step = drawer.step(kind);
-        let Drawer { random, plan, .. } = &mut drawer;
-        let ending = match step {
-            Step::Preview(_) => {
-                kinds.push(Kind::Confirm);
-                Some(Step::Confirm)
-            }
-            Step::Publish { client, .. } => (plan.clients[client].publishing == Publishing::Transactions)
-                .then_some(Step::Commit { client }),
-            _ => None,
-        };
-        plan.steps.push(step);
-        plan.steps.extend(ending.filter(|_| !random.one_in(3)));
+    let mut drawer = Drawer {
+        random,
+        plan,
+        mix,
+        kinds,
+        bytes_left,
+        delays,
+        lives,
+        settlings,
+        work_queues,
+        is_opening: true,
+    };
+    drawer.open();
+    drawer.is_opening = false;
+    // In a short plan, no later step excuses the loss that an earlier one has caused.
+    let longest = pick(&mut drawer.random, &[3, 20, 20]);
+    for _ in 0..drawer.random.below(longest) {
+        let kind = pick(&mut drawer.random, &drawer.kinds);
+        drawer.add(kind);
     }
 }
 
 impl Drawer<'_> {
-    fn step(&mut self, kind: Kind) -> Step {
+    pub(super) fn add(&mut self, kind: Kind) {
+        // Most faults of clients and machines matter only while messages are in transit.
+        if matches!(kind, Kind::Fault | Kind::Leave | Kind::Revoke) && !self.random.one_in(3) {
+            self.add_traffic();
+        } else if self.random.one_in(8) {
+            self.plan.steps.push(Step::After(1 + self.random.below(16)));
+        }
+        let step = self.step(kind);
+        self.push(step);
+    }
+
+    /// Adds a step, and mostly the one that completes it.
+    pub(super) fn push(&mut self, step: Step) {
+        let ending = match step {
+            Step::Preview(_) => {
+                self.kinds.push(Kind::Confirm);
+                Some(Step::Confirm)
+            }
+            Step::Publish { client, .. } => (self.plan.clients[client].publishing
+                == Publishing::Transactions)
+                .then_some(Step::Commit { client }),
+            _ => None,
+        };
+        self.plan.steps.push(step);
+        self.plan.steps.extend(ending.filter(|_| self.is_opening || !self.random.one_in(3)));
+    }
+
+    pub(super) fn step(&mut self, kind: Kind) -> Step {
         let Drawer { random, plan, work_queues, settlings, .. } = self;
         let [client, queue, node] =
             [plan.clients.len(), *work_queues, plan.nodes].map(|count| position(random, count));
+        let queue = if self.is_opening { 0 } else { queue };
         let next = |source| plan.queues.iter().position(|it| it.role == Role::DeadLetters { source });
         let chain: Vec<usize> = std::iter::successors(Some(queue), |it| next(*it)).collect();
         let (any, last) = (
@@ -186,35 +182,17 @@ impl Drawer<'_> {
             Kind::Crowd => self.crowd(client, queue),
             Kind::EndTransaction if random.one_in(4) => Step::Rollback { client },
             Kind::EndTransaction => Step::Commit { client },
-            Kind::Read if plan.queues[queue].is_stream() => {
-                let client = random.below(plan.clients.len() as u64) as usize;
-                Step::Read {
-                    client,
-                    queue,
-                    start: pick(random, &[Start::StoredOrFirst, Start::StoredOrNext]),
-                }
-            }
-            Kind::Work => {
-                let results = (!random.one_in(6)).then(|| random.below(*work_queues as u64) as usize);
-                Step::Consume {
-                    client,
-                    queue,
-                    prefetch: pick(random, &[0, 1, 50]),
-                    settling: Settling::Work { results },
-                }
-            }
-            Kind::Poll | Kind::Reject => {
-                let (queue, settling) = if kind == Kind::Poll {
-                    (either, pick(random, settlings))
-                } else {
-                    (queue, Settling::Reject)
-                };
-                Step::Poll { client, queue, count: pick(random, &[3, 40]), settling }
-            }
-            Kind::Consume | Kind::Read => self.consume(client, either),
+            Kind::Work => self.work(client, queue),
+            Kind::Poll => Step::Poll {
+                client,
+                queue: either,
+                count: pick(random, &[3, 40]),
+                settling: pick(random, settlings),
+            },
+            Kind::Consume => self.consume(client, either),
             Kind::Purge => Step::Purge { client, queue: either },
-            Kind::Configure | Kind::Unset => {
-                let action = self.change_of_settings(queue, kind == Kind::Unset);
+            Kind::Configure => {
+                let action = self.change_of_settings(queue);
                 self.order(node, queue, action)
             }
             Kind::Operate => {
@@ -225,20 +203,7 @@ impl Drawer<'_> {
                 let action = pick(random, &[Action::Retry, Action::Move]);
                 self.order(node, last, action)
             }
-            Kind::Bridge => {
-                use Action::*;
-                let is_bridged = |queue: usize| {
-                    plan.steps.iter().any(
-                        |it| matches!(it, Step::Administer(it) if it.action == Bridge && it.queue == queue),
-                    )
-                };
-                let action = if is_bridged(any) {
-                    pick(random, &[PauseBridge, ResumeBridge, DeleteBridge])
-                } else {
-                    Bridge
-                };
-                Step::Administer(Order { user: User::Administrator, node, queue: any, action })
-            }
+            Kind::Bridge => self.bridge(node, any),
             Kind::Replicate => self.order(node, any, Action::Replicate),
             _ => self.step_without_queue(kind, client, node),
         }
@@ -257,11 +222,6 @@ impl Drawer<'_> {
             },
             Kind::GiveUp => Step::GiveUp,
             Kind::Cancel => Step::Cancel { client },
-            Kind::Crash => {
-                use Fault::*;
-                let crashes = [Kill, PowerCut, Restart, FailingMachine, FailingMachine];
-                Step::Fault { node, fault: pick(random, &crashes[..if plan.nodes == 1 { 3 } else { 5 }]) }
-            }
             Kind::Stall => Step::Stall { client },
             Kind::Leave => Step::Leave { client },
             Kind::Revoke => {
@@ -273,7 +233,9 @@ impl Drawer<'_> {
             }
             Kind::Restore => Step::Restore,
             Kind::Fault => Step::Fault { node, fault: fault(random, plan.nodes) },
-            Kind::Heal if random.one_in(10) => Step::Forget { node, is_replaced: random.one_in(2) },
+            Kind::Heal if random.one_in(10) => {
+                Step::Forget { node, is_replaced: random.one_in(2), redeclares: random.one_in(2) }
+            }
             Kind::Heal => Step::Heal,
             _ => Step::Wait(pick(
                 random,
@@ -283,7 +245,7 @@ impl Drawer<'_> {
     }
 
     /// A client begins to publish steadily, also for the newest consumer, and the next step comes in between.
-    fn add_traffic(&mut self) {
+    pub(super) fn add_traffic(&mut self) {
         let mut step = self.step(Kind::Publish);
         if let Step::Publish { batch, .. } = &mut step {
             (batch.count, batch.is_paced) = (60, true);
@@ -351,6 +313,24 @@ impl Drawer<'_> {
         Step::Consume { client, queue, prefetch: pick(&mut self.random, &[0, 0, 1, 50]), settling }
     }
 
+    fn work(&mut self, client: usize, queue: usize) -> Step {
+        let Drawer { random, work_queues, .. } = self;
+        let results = (!random.one_in(6)).then(|| random.below(*work_queues as u64) as usize);
+        let settling = if random.one_in(4) { Settling::Continue } else { Settling::Work { results } };
+        Step::Consume { client, queue, prefetch: pick(random, &[0, 1, 50]), settling }
+    }
+
+    fn bridge(&mut self, node: usize, queue: usize) -> Step {
+        use Action::*;
+        let creates =
+            |it: &Step| matches!(it, Step::Administer(it) if it.action == Bridge && it.queue == queue);
+        let action = match self.plan.steps.iter().any(creates) {
+            true => pick(&mut self.random, &[PauseBridge, ResumeBridge, DeleteBridge]),
+            false => Bridge,
+        };
+        Step::Administer(Order { user: User::Administrator, node, queue, action })
+    }
+
     fn crowd(&mut self, client: usize, queue: usize) -> Step {
         let (count, stalls) = (pick(&mut self.random, &[20, 150]), self.random.one_in(2));
         let size = pick(&mut self.random, &[5_000, 300_000]);
@@ -363,7 +343,7 @@ impl Drawer<'_> {
         Step::Crowd { count, step: Box::new(step), stalls }
     }
 
-    fn change_of_settings(&mut self, queue: usize, unsets: bool) -> Action {
+    fn change_of_settings(&mut self, queue: usize) -> Action {
         let Drawer { random, mix, plan, .. } = self;
         let declared: Vec<_> = plan.queues[queue].arguments.keys().cloned().collect();
         let is_operator = random.one_in(4);
@@ -373,7 +353,7 @@ impl Drawer<'_> {
             |it: &Setting| it.policy_key().is_some()
         };
         let mut settings = settings::draw(&mix.settings, queue, is_allowed, random);
-        match if unsets { 5 } else { random.below(6) } {
+        match random.below(6) {
             5 if !declared.is_empty() => Action::Update([(pick(random, &declared), Value::Null)].into()),
             0 => Action::DeletePolicy { is_operator },
             1 | 2 => Action::SetPolicy { is_operator, settings },
@@ -384,7 +364,7 @@ impl Drawer<'_> {
         }
     }
 
-    fn order(&mut self, node: usize, queue: usize, action: Action) -> Step {
+    pub(super) fn order(&mut self, node: usize, queue: usize, action: Action) -> Step {
         let others = [User::Reader, User::Contractor, User::Contractor, User::Stranger];
         let user = if self.random.one_in(6) { pick(&mut self.random, &others) } else { User::Administrator };
         let step =

@@ -36,16 +36,30 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
     for source in (0..count).filter(|_| has_dead_letters) {
         add_dead_letter_queues(plan, source, random);
     }
-    if plan.nodes > 1 && random.one_in(3) {
-        for queue in plan.queues.iter_mut().filter(|it| !it.is_stream() && !random.one_in(3)) {
+    if mix.focuses.contains(&Focus::FullTarget) && !plan.queues[0].is_stream() {
+        // The queue for the dead letters of the first queue follows the work queues.
+        let overflow = pick(random, &["reject-publish", "reject-publish-dlx"]);
+        plan.queues[count]
+            .arguments
+            .extend([("x-max-length".to_owned(), json!(1)), ("x-overflow".to_owned(), json!(overflow))]);
+        plan.queues[0].arguments.extend([
+            ("x-dead-letter-exchange".to_owned(), json!(settings::dead_letter_exchange(0))),
+            ("x-dead-letter-strategy".to_owned(), json!("at-least-once")),
+        ]);
+    }
+    if plan.nodes > 1 && mix.has(Focus::LocalQueues, 5, random) {
+        for queue in plan.queues.iter_mut().filter(|it| !it.is_stream() && random.one_in(2)) {
             queue.arguments.insert(Queue::GROUP_SIZE.to_owned(), json!(1));
         }
     }
     plan.clients =
         (0..2 + random.below(4)).map(|_| profile(mix, random, plan.nodes, &mut plan.queues)).collect();
     // Most faults hit the first node, and most queues are there. Its failure must then cost no client anything.
-    if mix.focuses.contains(&Focus::Failover) && random.one_in(2) {
+    if [Focus::Failover, Focus::LocalQueues].iter().any(|it| mix.focuses.contains(it)) && random.one_in(2) {
         plan.clients.iter_mut().for_each(|client| client.node = client.node.max(1));
+    }
+    if mix.focuses.contains(&Focus::Access) && plan.clients[0].session.is_none() && !random.one_in(3) {
+        plan.clients[0].user = User::Contractor;
     }
 }
 
@@ -68,8 +82,7 @@ fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>
     use Protocol::*;
     use User::*;
     let is_device = mix.has(Focus::Mqtt, 10, random) && !random.one_in(4);
-    let protocol =
-        if is_device { Mqtt } else { pick(random, &[Amqp091, Amqp091, Amqp091, Amqp010, Amqp10, Stomp]) };
+    let protocol = if is_device { Mqtt } else { pick(random, &[Amqp091, Amqp091, Amqp010, Amqp10, Stomp]) };
     let safest = match protocol {
         Amqp10 => Publishing::Confirms,
         Mqtt => Publishing::ExactlyOnce,

@@ -156,16 +156,13 @@ impl Model {
     fn delete_if(&mut self, condition: Condition, change: &Change<'_>) {
         let has_delivered = self.all_consumers(change.queue).next().is_some();
         let state = &mut self.queues[change.queue];
-        let is_empty = match condition {
-            Condition::Drained => true,
-            // Unacknowledged messages do not prevent this deletion.
-            Condition::Empty => !has_delivered && !state.is_bridged,
-            Condition::Unused => false,
-        };
+        // Unacknowledged messages do not prevent a deletion if the queue only has to be empty.
+        let counts_all = condition == Condition::Drained || (!has_delivered && !state.is_bridged);
         if condition == Condition::Unused && change.is_used {
             record("fate: a queue with a consumer is deleted as unused", change.queue);
         }
-        state.empty_at = (is_empty && !state.may_be_gone && !state.is_stream()).then_some(change.began);
+        state.empty_at = (condition != Condition::Unused && !state.may_be_gone && !state.is_stream())
+            .then_some((change.began, counts_all));
         state.may_be_gone = true;
     }
 

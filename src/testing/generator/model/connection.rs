@@ -38,10 +38,6 @@ pub struct Reader {
 }
 
 impl Consumer {
-    pub fn is_worker(&self) -> bool {
-        matches!(self.settling, Settling::Work { .. })
-    }
-
     pub fn new(queue: usize, settling: Settling, reader: Option<Reader>) -> Consumer {
         Consumer { queue, settling, is_active: false, reader }
     }

@@ -66,10 +66,14 @@ impl Model {
         });
     }
 
-    /// Notes that the local queues of a node are deleted with it.
-    pub fn forget(&mut self, node: usize) {
+    /// Notes that the local queues of a dead node are deleted with it, or lose what they had when it died.
+    pub fn forget(&mut self, node: usize, redeclares: bool) {
+        let is_hit: Vec<_> = (0..self.queues.len()).map(|queue| self.depends_on(queue, node)).collect();
+        let died_at = self.faults.last().map_or(0, |fault| fault.start);
+        self.excuse("lost with its node", |_, message, queue| is_hit[queue] && message.sent_at <= died_at);
         for state in self.queues.iter_mut().filter(|it| it.queue.is_local() && it.queue.node == node) {
-            state.may_be_gone = true;
+            state.may_be_gone |= !redeclares;
+            state.paused_since = None;
         }
     }
 

@@ -35,8 +35,8 @@ pub struct Message {
     pub is_retained: bool,
     pub status: Status,
     pub confirmed_at: Option<u64>,
-    /// Whether a worker has published it.
-    pub is_result: bool,
+    /// The message for which a worker has published this one.
+    pub job: Option<usize>,
     pub entries: Vec<Entry>,
 }
 

@@ -37,6 +37,8 @@ pub struct Model {
     pub connections: Vec<Connection>,
     /// Whether the revocation for [`User::Contractor`] has been answered. `None` until it is requested.
     pub revocation: Option<bool>,
+    /// Whether the cluster has committed the revocation. A node that is cut off may not know it yet.
+    pub is_revocation_committed: bool,
     /// Whether the contractor still has an entry for the virtual host.
     pub keeps_entry: bool,
     /// The number of messages that were sent before the revocation was answered.
@@ -146,7 +148,7 @@ impl Model {
             is_retained: batch.is_retained,
             confirmed_at: None,
             status,
-            is_result: false,
+            job: None,
             entries,
         });
         number
@@ -266,7 +268,7 @@ impl Model {
                 |state: &QueueState| !state.may_be_gone && !state.may_time_out() && !state.is_moving;
             it.profile.user == User::Administrator
                 && !it.has_published
-                && it.consumers.iter().all(|it| is_kept(&self.queues[it.queue]) && !it.is_worker())
+                && it.consumers.iter().all(|it| is_kept(&self.queues[it.queue]) && !it.settling.is_worker())
         };
         self.doubted_node.is_none() && self.consumers(queue).any(|(it, _)| is_steady(&self.connections[it]))
     }

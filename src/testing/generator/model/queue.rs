@@ -28,8 +28,9 @@ pub struct QueueState {
     pub is_declared: bool,
     /// Whether it may have been deleted, or has been unused for long enough to expire.
     pub may_be_gone: bool,
-    /// When an operator began to delete it on the condition that it has no messages, if that has succeeded.
-    pub empty_at: Option<u64>,
+    /// If an operator has deleted it on the condition that it has no messages: when that began, and whether any message
+    /// would have prevented it, or only a dead letter for certain.
+    pub empty_at: Option<(u64, bool)>,
     /// Whether an operator waits for the answer to an action on it.
     pub is_changing: bool,
     pub is_bound: Certainty,

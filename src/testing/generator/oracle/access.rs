@@ -30,6 +30,14 @@ pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
         (User::Contractor, Action::SetPolicy { .. } | Action::DeletePolicy { .. }) if model.keeps_entry => {
             true
         }
+        // Even a node that is cut off accepts no change of the cluster metadata by outdated permissions.
+        (User::Contractor, action)
+            if model.is_revocation_committed
+                && (action.changes_settings()
+                    || matches!(action, Action::Delete | Action::Unbind | Action::Pause)) =>
+        {
+            false
+        }
         (User::Contractor, _) if model.revocation == Some(false) => return Ok(()),
         (user, _) => !model.is_revoked(user),
     };

@@ -5,8 +5,8 @@ use super::truth::{self, Finding};
 use super::wills;
 use crate::client::{Client, Task};
 use crate::model::Status;
-use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Role, Settling, Start, User};
-use crate::report::{Checked, violation};
+use crate::plan::{Action, DELAYED_EXCHANGE, MIB, Order, Profile, Role, Settling, Start, User};
+use crate::report::{Checked, record, violation};
 use crate::world::World;
 use serde_json::Value;
 
@@ -17,14 +17,18 @@ const RETRY: u64 = 1_000;
 /// The longest delay that the oracle waits for, in milliseconds.
 const SHORT_DELAY: u64 = 10_000;
 
+const QUEUES: &str = "/api/queues?columns=name,state,messages_dlx,messages_unacknowledged";
+
 /// Stops the misbehaviour of the clients. Those that are blocked in a transaction try to commit it. Idle connections stay,
 /// and so do consumers without acknowledgements, because their end would excuse any loss.
-fn calm_clients(world: &mut World) {
+fn calm_clients(world: &mut World) -> Checked {
     for client in &mut world.clients {
-        let is_harmless = client.connection().map(|it| &world.model.connections[it]).is_none_or(|it| {
-            let is_working = !it.is_doubtful() && !client.is_waiting();
-            it.consumers.iter().all(|consumer| consumer.settling == Settling::Automatic && is_working)
-        });
+        client.check_unread(&world.model)?;
+        let is_harmless = !(client.is_stalled && world.model.is_revoked(client.profile.user))
+            && client.connection().map(|it| &world.model.connections[it]).is_none_or(|it| {
+                let is_working = !it.is_doubtful() && !client.is_waiting();
+                it.consumers.iter().all(|consumer| consumer.settling == Settling::Automatic && is_working)
+            });
         client.is_stalled = false;
         client.tasks.clear();
         if !is_harmless {
@@ -33,6 +37,7 @@ fn calm_clients(world: &mut World) {
             client.tasks.push_back(Task::Commit);
         }
     }
+    Ok(())
 }
 
 fn close_leaking_connections(world: &mut World) {
@@ -100,7 +105,12 @@ impl Drain {
         let is_passed_on = may_keep
             || world.model.queues[queue].routed_since.is_none()
             || listed["messages_dlx"].as_u64().unwrap_or(0) == 0;
+        // A bridge that was deleted may return its messages later.
+        let is_held = world.model.queues[queue].is_bridged
+            && !is_stream
+            && listed["messages_unacknowledged"].as_u64() > Some(0);
         Ok(is_passed_on
+            && !is_held
             && !operator.is_waiting()
             && operator.count().is_some_and(|count| u64::from(count) <= read))
     }
@@ -157,12 +167,44 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
         "progress: dead letters wait for the memory that they occupy"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
+    } else if has("disk_alarm") && has("queue_down") && world.has_lost_replicas {
+        "progress: a group that has lost a replica elects no leader during a disk alarm"
     } else if has("disk_alarm") {
         "progress: a disk alarm does not end"
     } else if findings.iter().any(Finding::is_critical) {
         "truth: a healthy broker has a critical finding"
+    } else if has_dead_letters
+        && world.model.messages.iter().any(|it| it.size >= world.plan.memory_mib * MIB / 16)
+    {
+        "progress: a large dead letter waits although its target has room"
     } else {
         "progress: a healthy broker does not serve its clients"
+    }
+}
+
+/// An alarm blocks only publishers, so one consumer can empty its queue before any other consumer ends the alarm. Dead
+/// letters wait for an alarm, so this uses the last queue that makes none.
+fn check_alarm_spares_consumer(world: &mut World, drains: &[Drain]) -> Checked {
+    let is_simple = |it: &&Drain| {
+        let (model, state) = (&world.model, &world.model.queues[it.queue]);
+        !state.has("x-dead-letter-exchange") && model.entries(it.queue).next().is_some()
+    };
+    let Some(drain) = drains.iter().rfind(is_simple) else { return Ok(()) };
+    let mut last_delivery = (world.deliveries(), world.now());
+    loop {
+        let listed: Vec<Value> = world.get(world.healthy_node(), QUEUES)?;
+        if drain.run(world, &listed)? {
+            return Ok(());
+        } else if world.deliveries() > last_delivery.0 {
+            last_delivery = (world.deliveries(), world.now());
+        } else if world.now() > last_delivery.1 + RECOVERY / 2 {
+            let findings = truth::findings(world)?;
+            let detail =
+                format_args!("the only consumer gets nothing from queue {}, {findings:?}", drain.queue);
+            record(describe_stop(world, &findings, &listed), detail);
+            return Ok(());
+        }
+        world.run_until(RETRY, |_| false)?;
     }
 }
 
@@ -171,7 +213,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
     world.heal()?;
     // The acknowledgements so far become certain.
     world.run_until(2 * RETRY, |_| false)?;
-    calm_clients(world);
+    calm_clients(world)?;
     world.wait_until_ready()?;
     // A bridge would keep what its target refuses.
     for queue in 0..world.model.queues.len() {
@@ -180,19 +222,20 @@ pub fn check_recovery(world: &mut World) -> Checked {
             world.administer(&Order { user, node, queue, action: Action::DeleteBridge })?;
         }
     }
-    if !world.model.has_quota && !world.has_alarm()? {
+    let has_alarm = world.has_alarm()?;
+    if !world.model.has_quota && !has_alarm {
         wills::check(world)?;
     }
     let drains: Vec<Drain> = (0..world.plan.queues.len()).map(|queue| Drain::new(world, queue)).collect();
+    if has_alarm {
+        check_alarm_spares_consumer(world, &drains)?;
+    }
     let short = world.model.messages.iter().filter(|message| (1..=SHORT_DELAY).contains(&message.delay));
     let delay = short.map(|message| message.delay + RETRY).max().unwrap_or(0);
     let (end, mut drained_since) = (world.now() + RECOVERY, None);
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());
-        let listed: Vec<Value> = world.get(
-            world.healthy_node(),
-            "/api/queues?columns=name,state,messages_dlx,messages_unacknowledged",
-        )?;
+        let listed: Vec<Value> = world.get(world.healthy_node(), QUEUES)?;
         for drain in &drains {
             is_drained &= drain.run(world, &listed)?;
         }

@@ -1,7 +1,7 @@
 //! The reasons for which the manual lets a message leave a queue without reaching a consumer.
 
-use crate::model::{Address, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
-use crate::plan::{Role, Settling};
+use crate::model::{Address, Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
+use crate::plan::{Protocol, Role, Settling};
 use std::collections::BTreeMap;
 
 /// More than the properties of a message count towards a limit in bytes.
@@ -105,8 +105,14 @@ impl<'a> Reasons<'a> {
     }
 
     /// Whether a message had reached the queue before the queue was deleted as empty.
-    fn prevents_deletion(&self, message: &Message) -> bool {
-        self.state.empty_at.zip(message.confirmed_at).is_some_and(|(deleted, confirmed)| confirmed < deleted)
+    fn prevents_deletion(&self, message: &Message, entry: &Entry) -> bool {
+        let Some((deleted_at, counts_all)) = self.state.empty_at else { return false };
+        let is_dead = |it: &Delivery| {
+            it.outcome == Outcome::Rejected && self.model.is_heard(it) && it.at + 20 < deleted_at
+        };
+        message.confirmed_at.is_some_and(|at| at < deleted_at)
+            && (counts_all
+                || (entry.deliveries_from(self.queue).any(is_dead) && self.state.keeps_dead_letters()))
             && !matches!(message.address, Address::Delayed(_))
             && self.state.retries == 0
     }
@@ -120,14 +126,19 @@ impl<'a> Reasons<'a> {
             state.has("x-delayed-retry-min") && (self.may_be_full || state.least("x-message-ttl") == Some(0));
         let is_too_large =
             self.source.least("x-max-length-bytes").is_some_and(|it| message.size + HEAD_BYTES > it);
+        // The broker ends the channel if it loses a message for a single queue on the way to another node.
+        let publisher = &self.model.connections[message.connection];
+        let is_reported = !publisher.is_doubtful()
+            && publisher.profile.protocol != Protocol::Mqtt
+            && matches!(message.address, Address::Queue(_));
         let has_qos_0 =
             state.queue.role == Role::Session && !message.is_persistent && self.lost_consumers > 0;
         entry.excuse.filter(|excuse| *excuse != Entry::PURGED).or(first_that_applies([
             (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
             (keeps_retries && self.failures(entry) > 0, "retry not due"),
-            (state.may_be_gone && !self.prevents_deletion(message), "queue deleted"),
+            (state.may_be_gone && !self.prevents_deletion(message, entry), "queue deleted"),
             (state.is_bridged && self.feeder().is_some() && is_too_large, "parked by a bridge"),
-            (is_silent && self.model.has_failed_over, "not confirmed before a failover"),
+            (is_silent && self.model.has_failed_over && !is_reported, "not confirmed before a failover"),
             (self.may_abandon || has_qos_0, "lost with a consumer without acknowledgements"),
         ]))
     }
@@ -145,8 +156,19 @@ impl<'a> Reasons<'a> {
                 && self.feeder().is_none()
         };
         let may_replace = |(later, twin, _): &(usize, &Message, &Entry)| *later > number || !is_ordered(twin);
+        // A worker may reuse the id of the job that it has just settled.
+        let has_freed_id = |twin: usize, twin_entry: &Entry| {
+            message.job == Some(twin)
+                && twin_entry.deliveries.len() == 1
+                && !WINDOWS.iter().any(|name| state.has(name))
+                && !state.may_time_out()
+                && self.feeder().is_none()
+                && self.model.is_undisturbed()
+        };
         let may_suppress = |(earlier, twin, twin_entry): &(usize, &Message, &Entry)| {
-            (*earlier < number || !is_ordered(twin)) && self.remembers(twin, twin_entry, message.sent_at)
+            (*earlier < number || !is_ordered(twin))
+                && !has_freed_id(*earlier, twin_entry)
+                && self.remembers(twin, twin_entry, message.sent_at)
         };
         entry.excuse.or(first_that_applies([
             ((is_silent || self.feeder().is_some()) && self.may_refuse_for_good(), "refused by a full queue"),

@@ -73,7 +73,7 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
         // RabbitMQ keeps a consumer that has lost its permission.
         Step::Revoke(_) => false,
         Step::Limit { .. } | Step::Read { .. } | Step::Preview(_) | Step::Confirm => false,
-        Step::Fault { .. } | Step::Forget { .. } | Step::Heal => false,
+        Step::Fault { .. } | Step::Forget { .. } | Step::Heal | Step::ReconnectIn(_) => false,
         _ => true,
     });
     plan

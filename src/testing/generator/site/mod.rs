@@ -48,6 +48,8 @@ pub trait Site {
     /// Causes a fault of a machine or of the network.
     fn begin(&mut self, node: usize, fault: Fault);
     fn end(&mut self, node: usize);
+    /// Ends only the faults of the network.
+    fn reconnect(&mut self) {}
     /// Gives a stopped node a disk with only these files in its journal.
     fn replace_disk(&mut self, node: usize, files: Files) -> Checked;
     /// The most memory that the node's process is known to have used, in bytes.

@@ -85,9 +85,13 @@ impl Site for Simulated {
         }
     }
 
-    fn end(&mut self, node: usize) {
+    fn reconnect(&mut self) {
         self.network.lock().cuts.clear();
         self.network.lock().narrow.clear();
+    }
+
+    fn end(&mut self, node: usize) {
+        self.reconnect();
         let node = &mut self.nodes[node];
         (node.is_paused, node.is_disk_hung, node.clock_error) = (false, false, 0);
     }
