@@ -8,12 +8,12 @@ use crate::departure::Departure;
 use crate::publish_budget::PublishBudget;
 use crate::publish_memory;
 use crate::sessions::{Sessions, SharedSessions};
-use crate::settlement_order::{Position, outcome_after_refusal};
+use crate::settlement_order::CheckedSettlements;
 use crate::status::{ConnectionStatus, log_refusal};
 use fairlead_adapter::{Adapter, Decoded, OwnedBatch};
 use fairlead_engine::{Broker, Connection, Description, SessionDescription, Transactions};
 use fairlead_kernel::output::Output;
-use fairlead_kernel::session::{Delivery, Event, Outcome, OwnedPublish, Publish, Request};
+use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{SessionId, Time};
 use fairlead_traces::ConnectionTraces;
@@ -37,10 +37,7 @@ pub struct Driver<A, S = SharedSessions> {
     /// `None` if tracing is off.
     pub traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
-    /// How far the waiting settlements are checked for those that a publish must not overtake.
-    checked: Position,
-    /// The end of the waiting settlements that have arrived before the first publish of the batch.
-    before_publishes: Position,
+    checked: CheckedSettlements,
     /// Whether a virtual host is open, and the connection is not announced yet.
     is_opening: bool,
     /// Whether the engine has had a publish or a request in the current iteration.
@@ -62,8 +59,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             status: ConnectionStatus::new(Arc::clone(broker), Arc::clone(engine.entry())),
             traces: ConnectionTraces::if_on(A::NAME, *broker.readers()),
             budget: PublishBudget::default(),
-            checked: Position::default(),
-            before_publishes: Position::default(),
+            checked: CheckedSettlements::default(),
             is_opening: false,
             has_used_engine: false,
             replaced_topology: None,
@@ -104,9 +100,6 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             {
                 self.flush(&mut batch, engine, now);
                 continue;
-            }
-            if A::publishes(&mut batch).is_empty() {
-                self.before_publishes = Position::end_of(self.adapter.requests());
             }
             let capacity = self.capacity(&mut batch);
             consumed += self.adapter.decode_publishes(&bytes[consumed..], now, &mut batch, capacity);
@@ -181,9 +174,6 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         while let Some(owned) = self.adapter.poll_published() {
             self.publish(engine, &mut [owned.as_publish()], now, &mut events);
         }
-        if events.iter().any(|event| matches!(event, Event::PublishRefused { .. })) {
-            self.handle_refusals(&std::mem::take(&mut events), engine, now);
-        }
         for event in events.drain(..) {
             self.handle_event(event, now);
         }
@@ -191,31 +181,6 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.sessions.take_confirms(engine, &mut events);
         for event in events {
             self.handle_event(event, now);
-        }
-    }
-
-    /// Handles the events of a batch with a refused publish, and the requests that were read with it. A delivery that the
-    /// failed session has settled since the batch began returns to its queue.
-    #[cold]
-    fn handle_refusals(&mut self, events: &[Event], engine: &mut Connection, now: Time) {
-        let (waiting, position) = (self.adapter.requests().len(), std::mem::take(&mut self.before_publishes));
-        events.iter().for_each(|event| self.handle_event(event.clone(), now));
-        for index in 0..waiting {
-            let Some((session, mut request)) = self.adapter.poll_request() else { break };
-            let mut returned = None;
-            if let Request::Settle { outcome: Outcome::Accepted | Outcome::Rejected, deliveries } =
-                &mut request
-            {
-                returned = outcome_after_refusal(events, session).map(|outcome| Request::Settle {
-                    outcome,
-                    deliveries: position.split_off(index, deliveries),
-                });
-            }
-            let is_empty =
-                |it: &Request| matches!(it, Request::Settle { deliveries, .. } if deliveries.is_empty());
-            for request in std::iter::once(request).chain(returned).filter(|it| !is_empty(it)) {
-                self.execute(engine, session, request, now);
-            }
         }
     }
 
@@ -243,7 +208,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     /// Executes all requests that the adapter has.
     pub fn execute_requests(&mut self, engine: &mut Connection, now: Time) {
-        self.checked = Position::default();
+        self.checked = CheckedSettlements::default();
         self.announce_if_open(engine);
         loop {
             while let Some((session, request)) = self.adapter.poll_request() {
@@ -273,7 +238,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     fn execute(&mut self, engine: &mut Connection, session: SessionId, mut request: Request, now: Time) {
         self.has_used_engine = true;
-        self.departure.keep_deliveries(session, &mut request);
+        if self.departure.has_left() {
+            self.keep_jobs(session, &mut request, now);
+        }
         self.status.note_request(&request);
         if let Some(traces) = &mut self.traces {
             traces.note_request(session, &request);

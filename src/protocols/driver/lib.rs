@@ -3,7 +3,7 @@
 //! - `pump`: the connection's task. It owns the socket and the timer, and applies backpressure.
 //! - `driver`: passes publishes, requests, events and deliveries between the adapter and the engine. It does no I/O.
 //! - `deferral`: lets other sessions continue while one waits for the cluster.
-//! - `settlement_order`: the order of settlements and publishes within one read.
+//! - `settlement_order`: the settlements that a later publish must not overtake.
 //! - `sessions`: which engine connection serves a session.
 //! - `socket`: the byte stream, which may run through a WebSocket.
 //! - `status`: what the HTTP API shows about the connection, and why it ends.

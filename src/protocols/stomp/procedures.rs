@@ -26,6 +26,8 @@ pub(crate) struct State {
     pub(crate) reply_queues: BTreeMap<String, String>,
     /// Messages outside transactions whose queue was deleted after this connection had declared it.
     pub(crate) returned: Vec<Arc<Message>>,
+    /// Whether a SEND was not stored. The connection ends after the receipts of the frames before it.
+    pub(crate) has_lost_send: bool,
     /// A queue that was deleted between the last check of a transaction's queues and its commit.
     pub(crate) deleted_during_commit: Option<String>,
 }
@@ -108,6 +110,9 @@ pub(crate) async fn end_transaction(engine: Engine, name: String, commits: bool)
         // The transaction is still open, so that the end of the connection would requeue its deliveries.
         restore_queues(&engine, &name).await?;
         await_refusals(&engine).await;
+        if engine.with(|state| state.has_lost_send) {
+            return Err(NOT_STORED.into());
+        }
     }
     let Transaction { session, settlements, .. } =
         engine.with(|state| state.transactions.remove(&name)).ok_or_else(|| unknown_transaction(&name))?;

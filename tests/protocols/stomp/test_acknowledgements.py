@@ -153,6 +153,17 @@ def test_a_refused_send_prevents_the_commit_that_arrives_with_it(client, channel
     assert_remaining(channel, name, [b"job"])
 
 
+@pytest.mark.fairlead_only
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_refused_send_cancels_only_the_acknowledgements_after_it(client, channel, name, queue, is_full):
+    full = channel.queue_declare("", exclusive=True, arguments={"x-max-length": 0, "x-overflow": "reject-publish"}).method.queue
+    client.send(queue, b"done", b"refused").subscribe(queue, INDIVIDUAL)
+    first, second = (encode("ACK", {"id": client.message().headers["ack"]}) for _ in range(2))
+    results = [encode("SEND", {"destination": it}) for it in ("/topic/results", f"/amq/queue/{full}" if is_full else "/exchange/missing")]
+    client.write(results[0] + first + results[1] + second).expect("ERROR")
+    assert_remaining(channel, name, [b"refused"])
+
+
 def test_a_message_can_be_acknowledged_again_after_an_abort(client, channel, name, queue):
     last = take_all(client, queue, {"ack": "client"})[-1]
     client.request("BEGIN", T).post("ACK", {"id": last.headers["ack"], **T}).request("ABORT", T)

@@ -102,6 +102,24 @@ def test_the_other_messages_are_counted_and_the_backlog_stays_bounded(make_node,
     until(lambda: "publishes_lost" in [it["code"] for it in Client(node).get("findings")], "the finding", pause=0.2)
 
 
+@pytest.mark.parametrize("transaction", [{}, {"transaction": "t"}], ids=["plain", "transacted"])
+def test_a_job_stays_if_its_result_is_discarded(make_node, transaction):
+    node = make_node(MEMORY_ALARM).start()
+    channel = with_queue(node)
+    channel.queue_declare("work")
+    worker = Stomp(socket.create_connection(("127.0.0.1", node.port), TIMEOUT)).log_in()
+    job = worker.send("/amq/queue/work", b"job").subscribe("/amq/queue/work", {"ack": "client-individual"}).message()
+    worker.request("BEGIN", {"transaction": "t"})
+    until(lambda: leave(with_amqp(node, [bytes(50_000)]), False) or discarded(node), "there is no room", pause=0.05)
+    # The first result may still fit, but the last does not.
+    for _ in range(2):
+        worker.post("SEND", {"destination": "/topic/jobs"}, b"result")
+    worker.post("ACK", {"id": job.headers["ack"], **transaction})
+    worker.post("COMMIT", {"transaction": "t"})
+    leave(worker.socket, False)
+    assert get_bodies(channel, "work", 1) == [b"job"]
+
+
 def test_a_transaction_without_room_stores_nothing(make_node):
     node = make_node(MEMORY_ALARM).start()
     channel = with_queue(node)

@@ -14,15 +14,18 @@ use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, 
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
 
-/// Whether a frame begins a command that must wait for the result of the transfers before it, because a refused transfer
-/// ends the session. Only settlements and flow control join the batch, and the driver cancels such settlements.
-fn waits_for_transfers(frame: &frame::Frame<'_>) -> bool {
+/// Whether a frame begins a command that must wait for the result of the transfers in the batch, because a refused transfer
+/// ends its session. A settlement waits only for those of its own session.
+fn waits_for_transfers(frame: &frame::Frame<'_>, batch: &Batch<'_>) -> bool {
     frame.kind == SegmentKind::Command
         && frame.has(frame::FIRST_FRAME)
-        && !matches!(
-            code_of(frame.payload),
-            Transfer::CODE | Accept::CODE | Reject::CODE | Release::CODE | Flow::CODE | execution::Sync::CODE
-        )
+        && match code_of(frame.payload) {
+            Transfer::CODE | Flow::CODE | execution::Sync::CODE => false,
+            Accept::CODE | Reject::CODE | Release::CODE => {
+                batch.complete.iter().rev().any(|publish| publish.session.0 == frame.channel)
+            }
+            _ => true,
+        }
 }
 
 impl Adapter for Connection {
@@ -58,7 +61,7 @@ impl Adapter for Connection {
     ) -> Decoded<ProtocolError> {
         match frame::decode(bytes, self.frame_max()) {
             Ok(None) => Decoded::Incomplete,
-            Ok(Some((frame, _))) if !batch.complete.is_empty() && waits_for_transfers(&frame) => {
+            Ok(Some((frame, _))) if !batch.complete.is_empty() && waits_for_transfers(&frame, batch) => {
                 Decoded::NeedsFlush
             }
             Ok(Some((frame, length))) => Decoded::Frame {

@@ -2,7 +2,7 @@
 
 use super::incoming::content::content_error;
 use crate::codec::{Payload, frame};
-use crate::connection::{Batch, Connection, Phase, ProtocolError, Scope, may_follow_publishes};
+use crate::connection::{Batch, Connection, Phase, ProtocolError, Scope, waits_for_publishes};
 use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
@@ -48,9 +48,7 @@ impl Adapter for Connection {
     ) -> Decoded<ProtocolError> {
         match frame::decode(bytes, self.frame_max()) {
             Ok(None) => Decoded::Incomplete,
-            Ok(Some((frame, _))) if !batch.complete.is_empty() && may_follow_publishes(&frame) => {
-                Decoded::NeedsFlush
-            }
+            Ok(Some((frame, _))) if waits_for_publishes(&frame, batch) => Decoded::NeedsFlush,
             Ok(Some((frame, length))) => Decoded::Frame {
                 length,
                 session: SessionId(frame.channel),

@@ -37,7 +37,7 @@ mod timers;
 
 pub use config::{ConnectionConfig, Peer, SaslMechanism};
 pub use incoming::batch::Batch;
-pub use incoming::receive::may_follow_publishes;
+pub use incoming::receive::waits_for_publishes;
 
 pub use crate::error::{ProtocolError, Scope};
 

@@ -134,7 +134,10 @@ impl Adapter for Connection {
     fn handle_event(&mut self, event: Event, now: Time) {
         self.timers.set_now(now);
         match self.state.requests.take_answer(event) {
-            Some(event @ Event::Confirmed { .. }) => self.receipts.note(&event),
+            Some(event @ Event::Confirmed { accepted, .. }) => {
+                self.receipts.note(&event);
+                self.state.has_lost_send |= !accepted;
+            }
             Some(Event::Returned { session: SESSION, message }) => self.state.returned.push(message),
             Some(Event::Returned { message, .. }) => {
                 self.state.deleted_during_commit = Some(message.routing_key.to_string())
@@ -305,6 +308,7 @@ impl Adapter for Connection {
     fn wants_input(&self) -> bool {
         self.procedure.is_none()
             && !self.is_stalled
+            && !self.state.has_lost_send
             && self.phase != Phase::Disconnecting
             && self.receipts.len() < MAX_UNCONFIRMED
     }

@@ -41,10 +41,12 @@ fn receipt_of(head: &Head<'_>) -> Result<Option<Box<str>>, Fault> {
 }
 
 impl Connection {
-    /// Starts the declarations that a frame needs. Returns true if there are any; the frame is then read again afterwards.
+    /// Starts the declarations that a frame needs. Returns true if there are any, or if the frame has to wait for the
+    /// batch. The frame is then read again afterwards.
     pub(super) fn prepare(&mut self, head: &Head<'_>, batch: &Batch<'_>) -> Result<bool, Fault> {
         if head.command != "SEND" || self.phase != Phase::Open {
-            return Ok(false);
+            // A settlement must have no effect if an earlier SEND ends the connection.
+            return Ok(matches!(head.command, "ACK" | "NACK") && !batch.composed.publishes.is_empty());
         }
         let mut requests = Vec::new();
         if let Destination::Queue(name) = Destination::parse(head.require("destination")?)?

@@ -67,7 +67,8 @@ def test_a_refused_publish_cancels_only_the_acknowledgements_after_it(raw, chann
         worker.method(1, spec.Basic.Get(queue=queue))
         worker.expect_content(1, spec.Basic.GetOk)
     first, second = (encode_frame(METHOD, 1, encode_method(spec.Basic.Ack(tag))) for tag in (1, 2))
-    worker.send(first + encode_publish(queue, {}, b"result", exchange=names.exchange()) + second)
+    results = [encode_publish(queue, {}, b"result", exchange) for exchange in ("amq.direct", names.exchange())]
+    worker.send(results[0] + first + results[1] + second)
     worker.channel_closed_with(1, 404)
     wait_depth(channel, queue, 1)
     assert [channel.basic_get(queue, auto_ack=True)[2] for _ in range(2)] == [b"refused", None]

@@ -12,16 +12,20 @@ use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::Request;
 
-/// Whether the engine must have all earlier publishes before this frame is handled.
+/// Whether the engine must have the publishes of the batch before this frame is handled.
 ///
 /// Methods are carried out and answered in the order in which they were sent, and a client hears of a refused
-/// or returned message before the answer to what follows it. Settlements have no answer, so they may wait
-/// together with publishes.
+/// or returned message before the answer to what follows it. A settlement waits only for the publishes of its
+/// own channel, because it must have no effect if one of them closes the channel.
 #[inline]
 #[must_use]
-pub fn may_follow_publishes(frame: &Frame<'_>) -> bool {
+pub fn waits_for_publishes(frame: &Frame<'_>, batch: &Batch<'_>) -> bool {
     let Payload::Method(bytes) = frame.payload else { return false };
-    !matches!(id_of(bytes), basic::Publish::ID | basic::Ack::ID | basic::Nack::ID | basic::Reject::ID)
+    match id_of(bytes) {
+        basic::Publish::ID => false,
+        basic::Ack::ID | basic::Nack::ID | basic::Reject::ID => batch.has_channel(frame.channel),
+        _ => !batch.complete.is_empty(),
+    }
 }
 
 impl Connection {

@@ -29,7 +29,10 @@ impl Connection {
     ) -> usize {
         let frames = bytes.as_chunks::<ACK_FRAME>().0;
         let Some((number, _)) = frames.first().and_then(single_ack) else { return 0 };
-        if !matches!(self.phase, Phase::Open) || !self.takes_method(number, batch) {
+        if !matches!(self.phase, Phase::Open)
+            || !self.takes_method(number, batch)
+            || batch.has_channel(number)
+        {
             return 0;
         }
         let Some(Channel { mode: Mode::Plain | Mode::Confirm(_), unsettled, .. }) =

@@ -3,7 +3,7 @@
 use super::engine::Engine;
 use crate::codec::frame::{self, encode_body, encode_header, encode_method};
 use crate::codec::{EncodeMethod, Payload, Table, TableWriter};
-use crate::connection::{Batch, Connection, ConnectionConfig, Peer, ProtocolError, may_follow_publishes};
+use crate::connection::{Batch, Connection, ConnectionConfig, Peer, ProtocolError, waits_for_publishes};
 use crate::spec::{BasicProperties, Method, basic, channel, connection};
 use crate::translate::names::NameKey;
 use fairlead_adapter::Adapter;
@@ -164,7 +164,7 @@ impl TestClient {
             }
             let step = match frame::decode(&bytes[at..], self.connection.frame_max()) {
                 Ok(None) => break,
-                Ok(Some((frame, _))) if !batch.complete.is_empty() && may_follow_publishes(&frame) => {
+                Ok(Some((frame, _))) if waits_for_publishes(&frame, &batch) => {
                     self.flush(&mut batch);
                     continue;
                 }
