@@ -19,7 +19,12 @@ pub struct Kept {
 
 impl Kept {
     pub fn read(file: &Path) -> Result<Kept, Box<dyn Error>> {
-        let parse = || Ok::<_, Box<dyn Error>>(serde_json::from_slice(&std::fs::read(file)?)?);
+        let parse = || {
+            let kept: Kept =
+                serde_json::from_str(std::fs::read_to_string(file)?.trim_start_matches('\u{feff}'))?;
+            kept.plan.validate()?;
+            Ok::<_, Box<dyn Error>>(kept)
+        };
         parse().map_err(|error| format!("{}: {error}", file.display()).into())
     }
 
@@ -47,10 +52,11 @@ pub fn is_known(kept: &[(String, Kept)], condition: &str) -> bool {
     kept.iter().any(|(_, kept)| kept.plan.bug.is_none() && kept.fails_with.contains(condition))
 }
 
-/// All files of the directory, by their names.
+/// All plans of the directory, by their names.
 pub fn read_all(directory: &Path) -> Result<Vec<(String, Kept)>, Box<dyn Error>> {
     let mut files =
         std::fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|it| it == "json"));
     files.sort();
     files.iter().map(|file| Ok((file.display().to_string(), Kept::read(file)?))).collect()
 }

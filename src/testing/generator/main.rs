@@ -1,7 +1,8 @@
 //! `fairlead-generator`: draws plans from seeds, runs them on whole simulated brokers, and judges the results. See
 //! docs/internals/simulation.md.
 //!
-//! - `plan`: a run as data. `draw` generates one, `shrink` reduces one, and `kept` stores them.
+//! - `plan`: a run as data. `draw` generates one, `shrink` reduces one, `validate` checks one, and `kept` stores
+//!   them.
 //! - `search`: runs plans in child processes.
 //! - `world`, `setup`, `steps`, `actions`, `faults`: the run of one plan.
 //! - `site`, `os`: the brokers, and the machines under them.
@@ -27,6 +28,7 @@ mod setup;
 mod shrink;
 mod site;
 mod steps;
+mod validate;
 mod world;
 
 use clap::Parser;
@@ -67,7 +69,7 @@ struct Arguments {
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
     /// Plant this bug in the plans of the seeds.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["plan", "processes", "rabbitmq"])]
     bug: Option<bug::Bug>,
     /// Run the seeds on real processes of this broker binary.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["twice", "rabbitmq"])]
@@ -130,8 +132,10 @@ fn replay(
     violations.iter().for_each(|(condition, detail)| println!("the plan fails: {condition}: {detail}"));
     println!("{} violations, hash {hash:016x}", violations.len());
     let newest = violations.keys().min_by_key(|condition| kept::is_known(kept, condition));
-    if let (Some(file), Some(condition)) = (&arguments.shrink, newest) {
-        search::save_shrunken(plan, target, condition, file)?;
+    match (&arguments.shrink, newest) {
+        (Some(file), Some(condition)) => search::save_shrunken(plan, target, condition, file)?,
+        (Some(file), None) => println!("the plan passes, so {} is not written", file.display()),
+        (None, _) => {}
     }
     Ok(violations.is_empty())
 }
@@ -143,6 +147,9 @@ fn run(arguments: &Arguments) -> Result<bool, Box<dyn Error>> {
     }
     let kept = kept::read_all(Path::new(KEPT)).map_err(|error| format!("{KEPT}: {error}"))?;
     let target = match (&arguments.processes, &arguments.rabbitmq[..]) {
+        (Some(binary), _) if !binary.is_file() => {
+            return Err(format!("{}: no such file", binary.display()).into());
+        }
         (Some(binary), _) => Target::Processes(binary.clone()),
         (None, &[amqp, http]) => Target::RabbitMq([amqp, http]),
         _ => Target::Simulated,
@@ -173,7 +180,7 @@ fn main() -> ExitCode {
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("error: {error}");
-            ExitCode::FAILURE
+            ExitCode::from(2)
         }
     }
 }

@@ -44,6 +44,7 @@ impl Plan {
 
 /// A durable queue that is declared before the first step, unless the broker refuses its arguments.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Queue {
     pub name: String,
     /// The node through which it is declared.
@@ -86,6 +87,7 @@ pub enum Role {
 
 /// How a client connects, which it does whenever it has work and no connection.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Profile {
     pub protocol: Protocol,
     pub node: usize,
@@ -205,7 +207,7 @@ pub enum Start {
 
 /// Messages that go to some queues in turn, or to a topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub struct Batch {
     pub queues: Vec<usize>,
     /// A routing key of `amq.topic`, which replaces `queues`.
@@ -234,6 +236,7 @@ impl Batch {
 
 /// An operator's request on a queue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Order {
     pub user: User,
     pub node: usize,
@@ -339,6 +342,7 @@ pub enum Revocation {
 
 /// Clients and queues are named by their positions in the plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub enum Step {
     Publish {
         client: usize,

@@ -149,5 +149,7 @@ pub fn save_shrunken(
         fails
     });
     let fails_with = run(&plan, target, false)?.violations.into_keys().collect();
-    Ok(std::fs::write(file, Kept { fault: String::new(), fails_with, plan }.to_text()?)?)
+    let fault = Kept::read(file).map_or_default(|earlier| earlier.fault);
+    let text = Kept { fault, fails_with, plan }.to_text()?;
+    Ok(std::fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))?)
 }

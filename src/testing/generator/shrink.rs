@@ -8,14 +8,13 @@ fn variants(plan: &Plan) -> Vec<Plan> {
     let mut add = |change: &dyn Fn(&mut Plan)| {
         let mut variant = plan.clone();
         change(&mut variant);
-        if variant != *plan {
+        if variant != *plan && variant.validate().is_ok() {
             variants.push(variant);
         }
     };
     for at in (0..plan.steps.len()).rev() {
         add(&|plan| drop(plan.steps.remove(at)));
     }
-    // If a step still names the last client or queue, the variant fails in another way.
     add(&|plan| _ = plan.clients.pop());
     add(&|plan| drop(plan.queues.pop()));
     add(&|plan| plan.latency = None);
@@ -63,7 +62,7 @@ mod tests {
         for seed in 0..20 {
             let mut plan = crate::draw::plan(seed);
             plan.steps.insert(1, needed[0].clone());
-            plan.steps.insert(4, needed[1].clone());
+            plan.steps.insert(2, needed[1].clone());
             let shrunken = shrink(plan, |plan| needed.iter().all(|step| plan.steps.contains(step)));
             assert_eq!(shrunken.steps, needed);
             assert!(shrunken.queues.iter().all(|queue| queue.arguments.is_empty()));

@@ -4,7 +4,7 @@
 use super::fate;
 use super::reasons::Reasons;
 use crate::model::{Address, Job, Model, Outcome, Status};
-use crate::plan::Publishing;
+use crate::plan::{Profile, Protocol, Publishing};
 use crate::report::{reach, record};
 
 /// Whether the queue has delivered the job again, although it can have had only one copy.
@@ -27,15 +27,18 @@ pub fn check(model: &mut Model, now: u64) {
     let chains: Vec<_> = (0..model.queues.len()).map(|queue| Reasons::for_chain(model, queue, now)).collect();
     let is_void = |job: &&Job| {
         let result = &model.messages[job.result];
-        let transacts = model.connections[result.connection].profile.publishing == Publishing::Transactions;
+        let Profile { protocol, publishing, .. } = model.connections[result.connection].profile;
+        let transacts = publishing == Publishing::Transactions;
+        // In AMQP 0-10 and STOMP, a full queue ends the session. Only a single broker knows that at once.
+        let is_refusal_fatal = protocol != Protocol::Amqp091 && !model.is_cluster && model.is_undisturbed();
         if transacts && result.status == Status::Confirmed && has_returned(model, **job) {
             record("fate: a job returns after the commit of its acknowledgement", format_args!("{job:?}"));
         }
         match (result.status, &result.address) {
-            // These leave the channel open.
+            // Only AMQP 0-9-1 has these, and they leave its channel open.
             (Status::NACKED | Status::RETURNED, _) => false,
             (Status::Void(_), _) => true,
-            (Status::Unknown, Address::Queue(queue)) if transacts => {
+            (Status::Unknown, Address::Queue(queue)) if transacts || is_refusal_fatal => {
                 fate::was_never_stored(&chains[*queue], job.result, result)
             }
             _ => false,

@@ -1,0 +1,118 @@
+//! Finds the mistakes of a plan that was written by hand, which a run would report as faults of the broker.
+
+use crate::plan::{Batch, Order, Plan, Role, Settling, Step};
+
+/// The bytes in which a body has the number of its message.
+const LEAST_SIZE: u64 = 8;
+
+fn check_position(what: &str, position: usize, count: usize) -> Result<(), String> {
+    if position < count {
+        Ok(())
+    } else {
+        Err(format!("there is no {what} {position}; the plan has {count}, counted from 0"))
+    }
+}
+
+impl Plan {
+    /// Returns the place and the cause of the first mistake.
+    pub fn validate(&self) -> Result<(), String> {
+        if !matches!(self.nodes, 1 | 3) {
+            return Err(format!("nodes is {}, expected 1 or 3", self.nodes));
+        }
+        let at = |what: &'static str, position: usize| move |error| format!("{what} {position}: {error}");
+        (0..self.queues.len())
+            .try_for_each(|queue| self.check_declaration(queue).map_err(at("queue", queue)))?;
+        for (position, client) in self.clients.iter().enumerate() {
+            let session = client.session.into_iter().try_for_each(|queue| self.check_queue(queue));
+            self.check_node(client.node).and(session).map_err(at("client", position))?;
+        }
+        self.steps
+            .iter()
+            .enumerate()
+            .try_for_each(|(position, step)| self.check_step(step).map_err(at("step", position)))
+    }
+
+    fn check_node(&self, node: usize) -> Result<(), String> {
+        check_position("node", node, self.nodes)
+    }
+
+    fn check_queue(&self, queue: usize) -> Result<(), String> {
+        check_position("queue", queue, self.queues.len())
+    }
+
+    fn check_client(&self, client: usize) -> Result<(), String> {
+        check_position("client", client, self.clients.len())
+    }
+
+    fn check_declaration(&self, position: usize) -> Result<(), String> {
+        let queue = &self.queues[position];
+        if self.queues[..position].iter().any(|it| it.name == queue.name) {
+            return Err(format!("an earlier queue has the name {:?} too", queue.name));
+        }
+        match queue.role {
+            Role::DeadLetters { source } if source >= position => {
+                Err("its source must be an earlier queue".to_owned())
+            }
+            _ => self.check_node(queue.node),
+        }
+    }
+
+    fn check_batch(&self, batch: &Batch) -> Result<(), String> {
+        if batch.size < LEAST_SIZE {
+            Err(format!("size is {}, expected at least {LEAST_SIZE}", batch.size))
+        } else if batch.queues.is_empty() && batch.topic.is_none() {
+            Err("the batch has neither queues nor a topic".to_owned())
+        } else {
+            batch.queues.iter().try_for_each(|queue| self.check_queue(*queue))
+        }
+    }
+
+    fn check_step(&self, step: &Step) -> Result<(), String> {
+        use Step::*;
+        match step {
+            Publish { client, batch } => self.check_client(*client).and(self.check_batch(batch)),
+            Consume { client, queue, settling: Settling::Work { results: Some(results) }, .. } => {
+                self.check_client(*client).and(self.check_queue(*queue.max(results)))
+            }
+            Consume { client, queue, .. }
+            | Poll { client, queue, .. }
+            | Read { client, queue, .. }
+            | Purge { client, queue } => self.check_client(*client).and(self.check_queue(*queue)),
+            Commit { client }
+            | Rollback { client }
+            | Cancel { client }
+            | Stall { client }
+            | Leave { client } => self.check_client(*client),
+            Crowd { step, .. } => self.check_step(step),
+            Administer(Order { node, queue, .. }) | Preview(Order { node, queue, .. }) => {
+                self.check_node(*node).and(self.check_queue(*queue))
+            }
+            LeakChannels { node, .. } | Fault { node, .. } | Forget { node, .. } => self.check_node(*node),
+            After(_)
+            | Limit { .. }
+            | Count
+            | Watch
+            | GiveUp
+            | Confirm
+            | Revoke(_)
+            | Heal
+            | ReconnectIn(_)
+            | Restore
+            | Wait(_) => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::Step;
+
+    #[test]
+    fn drawn_plans_are_valid_and_a_mistake_names_its_place() {
+        for mut plan in (0..2_000).map(crate::draw::plan) {
+            assert_eq!(plan.validate(), Ok(()), "seed {}", plan.seed);
+            plan.steps.insert(1, Step::Leave { client: 99 });
+            assert!(plan.validate().unwrap_err().starts_with("step 1: there is no client 99"));
+        }
+    }
+}
