@@ -14,10 +14,7 @@ impl Drawer<'_> {
             Some(Focus::Access) => self.lose_access(),
             Some(Focus::Administration) => self.add_all(&[Kind::Publish, Kind::Configure, Kind::Wait]),
             Some(Focus::DeadLetters) => self.make_dead_letters(),
-            Some(Focus::Deduplication) if self.random.one_in(3) => {
-                self.add(Kind::Publish);
-                self.consume_by(Settling::Continue);
-            }
+            Some(Focus::Deduplication) if self.random.one_in(3) => self.reuse_ids(),
             Some(Focus::Deduplication) => self.make_dead_letters(),
             Some(Focus::Failover) => self.fail_under_traffic(),
             Some(Focus::FullTarget) => self.hold_dead_letters(),
@@ -43,9 +40,16 @@ impl Drawer<'_> {
         self.random.below(self.plan.clients.len() as u64) as usize
     }
 
-    fn consume_by(&mut self, settling: Settling) {
+    /// Only a queue that deduplicates without a window frees the id of a job.
+    fn reuse_ids(&mut self) {
+        if !self.plan.queues[0].is_stream() {
+            let arguments = &mut self.plan.queues[0].arguments;
+            arguments.remove("x-deduplication-window");
+            arguments.insert("x-message-deduplication".to_owned(), true.into());
+        }
+        self.add(Kind::Publish);
         let (client, prefetch) = (self.any_client(), pick(&mut self.random, &[0, 1, 50]));
-        self.push(Step::Consume { client, queue: 0, prefetch, settling });
+        self.push(Step::Consume { client, queue: 0, prefetch, settling: Settling::Continue });
     }
 
     fn operate(&mut self, action: Action) {
@@ -144,11 +148,12 @@ impl Drawer<'_> {
 
     /// The node of a local queue is unavailable for long enough to be declared down, or for ever.
     fn lose_owner(&mut self) {
-        let node = self.plan.queues.iter().rfind(|it| it.is_local()).map_or(0, |it| it.node);
-        if self.random.one_in(2) {
+        if self.plan.queues[0].is_local() && !self.random.one_in(4) {
+            let node = self.plan.queues[0].node;
             self.add_traffic();
             self.plan.steps.extend([Step::Fault { node, fault: Fault::Partition }, Step::Wait(20_000)]);
         } else {
+            let node = self.plan.queues.iter().rfind(|it| it.is_local()).map_or(0, |it| it.node);
             self.push(Step::Fault { node, fault: Fault::Kill });
             self.doom_messages(true);
             let (is_replaced, redeclares) = (self.random.one_in(2), !self.random.one_in(4));

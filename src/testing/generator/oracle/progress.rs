@@ -154,6 +154,7 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
                 .find(is_listed)
                 .is_some_and(|it| it["messages_unacknowledged"].as_u64() > Some(0))
     });
+    let is_scheduled = |number: &usize| world.model.messages[*number].delay > SHORT_DELAY;
     let has_dead_letters = queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0));
     if has("memory_alarm") && world.has_open_transaction() {
         "progress: an open transaction keeps the memory alarm on"
@@ -165,6 +166,8 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
         "progress: an alarm blocks the acknowledgements of an MQTT session that repeats a publish"
     } else if has("memory_alarm") && has_dead_letters {
         "progress: dead letters wait for the memory that they occupy"
+    } else if has("memory_alarm") && world.model.commits.iter().flatten().any(is_scheduled) {
+        "progress: a committed transaction of delayed messages keeps the memory alarm on"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
     } else if has("disk_alarm") && has("queue_down") && world.has_lost_replicas {
