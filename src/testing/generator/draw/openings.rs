@@ -123,10 +123,7 @@ impl Drawer<'_> {
         self.push(Step::Consume { client: 0, queue: 0, prefetch: 0, settling: Settling::Acknowledge });
         self.plan.steps.extend(self.random.one_in(2).then_some(Step::Stall { client: 0 }));
         self.push(revocation);
-        let mut step = self.step(Kind::Publish);
-        if let Step::Publish { client, .. } = &mut step {
-            *client = 1;
-        }
+        let step = self.publish(1, 0, 5, 200);
         self.push(step);
     }
 

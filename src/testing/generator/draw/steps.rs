@@ -275,7 +275,7 @@ impl Drawer<'_> {
         ((bytes / size).max(1), size)
     }
 
-    fn publish(&mut self, client: usize, queue: usize, count: u64, size: u64) -> Step {
+    pub(super) fn publish(&mut self, client: usize, queue: usize, count: u64, size: u64) -> Step {
         let Drawer { random, plan, bytes_left, work_queues, .. } = self;
         let count = count.min(*bytes_left / size);
         *bytes_left -= count * size;

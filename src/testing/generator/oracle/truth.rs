@@ -50,7 +50,11 @@ pub fn findings_of(world: &mut World, node: usize) -> Checked<Vec<Finding>> {
     let mut findings: Vec<Finding> = world.get(node, "/api/findings")?;
     findings.iter().for_each(|finding| reach(format!("finding: {}", finding.code)));
     // It reports an event, which the plan has asked for.
-    let is_chosen = world.model.queues.iter().any(|it| it.queue.role != Role::Work && it.may_reject());
+    let is_chosen = world
+        .model
+        .queues
+        .iter()
+        .any(|it| it.queue.role != Role::Work && (it.may_reject() || it.may_be_gone));
     findings.retain(|finding| !is_chosen || finding.code != "dead_letters_lost");
     // Every plan has the user `stranger`.
     findings.retain(|finding| finding.code != "no_permissions");

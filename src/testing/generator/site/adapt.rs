@@ -31,10 +31,11 @@ pub fn for_processes(mut plan: Plan) -> Plan {
 }
 
 fn keep_those_of_rabbitmq(settings: &mut Settings) {
-    // Delayed retries are newer than the versions that the tests install.
+    // Delayed retries are newer than the versions that the tests install, and most queues ignore the strategy.
     settings.retain(|name, value| {
         Setting::of_argument(name).is_some_and(|it| it.is_in_rabbitmq)
             && !name.starts_with("x-delayed-retry")
+            && name != "x-dead-letter-strategy"
             && *value != "stream"
     });
 }
