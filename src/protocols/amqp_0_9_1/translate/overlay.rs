@@ -9,6 +9,7 @@ use crate::spec::BasicProperties;
 use crate::spec::basic_properties::HEADERS;
 use fairlead_kernel::message::{Death, HeaderValue, Overlay, is_death_header};
 use fairlead_kernel::stream::OFFSET;
+use std::collections::BTreeMap;
 
 /// The header with routing keys that consumers must not see.
 const BCC: &str = "BCC";
@@ -77,7 +78,8 @@ fn headers(given: Option<Table<'_>>, overlay: &Overlay, delivery_count: Option<u
                 array.push_table(|table| put_death(table, death));
             }
         });
-        for (name, text) in overlay.death_headers() {
+        // RabbitMQ sends them in the order of their names.
+        for (name, text) in overlay.death_headers().collect::<BTreeMap<_, _>>() {
             headers.put_str(name, text);
         }
     }
