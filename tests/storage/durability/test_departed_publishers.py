@@ -111,12 +111,15 @@ def test_a_job_stays_if_its_result_is_discarded(make_node, transaction):
     job = worker.send("/amq/queue/work", b"job").subscribe("/amq/queue/work", {"ack": "client-individual"}).message()
     worker.request("BEGIN", {"transaction": "t"})
     until(lambda: leave(with_amqp(node, [bytes(50_000)]), False) or discarded(node), "there is no room", pause=0.05)
+    until(lambda: len(Client(node).get("connections")) == 2, "the publishers have ended")
+    before = discarded(node)
     # The first result may still fit, but the last does not.
-    for _ in range(2):
-        worker.post("SEND", {"destination": "/topic/jobs"}, b"result")
+    for body in (b"first", *[bytes(4000)] * 15):
+        worker.post("SEND", {"destination": "/topic/jobs"}, body)
     worker.post("ACK", {"id": job.headers["ack"], **transaction})
     worker.post("COMMIT", {"transaction": "t"})
     leave(worker.socket, False)
+    until(lambda: discarded(node) > before, "a result is discarded")
     assert get_bodies(channel, "work", 1) == [b"job"]
 
 
