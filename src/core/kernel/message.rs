@@ -221,12 +221,12 @@ pub struct Overlay {
     pub origin_id: Option<OriginId>,
 }
 
-/// The headers with the queue, the reason and the exchange of a message's first death.
-pub const FIRST_DEATH: [&str; 3] = ["x-first-death-queue", "x-first-death-reason", "x-first-death-exchange"];
-/// The headers with the queue, the reason and the exchange of a message's last death.
-pub const LAST_DEATH: [&str; 3] = ["x-last-death-queue", "x-last-death-reason", "x-last-death-exchange"];
+/// The headers with the exchange, the queue and the reason of a message's first death, in RabbitMQ's order.
+pub const FIRST_DEATH: [&str; 3] = ["x-first-death-exchange", "x-first-death-queue", "x-first-death-reason"];
+/// The same for its last death.
+pub const LAST_DEATH: [&str; 3] = ["x-last-death-exchange", "x-last-death-queue", "x-last-death-reason"];
 /// The headers with the queues in which a message has died first and last.
-pub const DEATH_QUEUES: [&str; 2] = [FIRST_DEATH[0], LAST_DEATH[0]];
+pub const DEATH_QUEUES: [&str; 2] = [FIRST_DEATH[1], LAST_DEATH[1]];
 
 /// Whether a header is one of [`FIRST_DEATH`] and [`LAST_DEATH`].
 #[must_use]
@@ -239,8 +239,8 @@ pub fn death_headers<'a>(
     first: Option<&'a (Box<str>, DeathReason, Box<str>)>,
     deaths: &'a [Death],
 ) -> impl Iterator<Item = (&'static str, &'a str)> {
-    let first = first.map(|(queue, reason, exchange)| (FIRST_DEATH, [&**queue, reason.name(), exchange]));
-    let last = deaths.first().map(|last| (LAST_DEATH, [&*last.queue, last.reason.name(), &last.exchange]));
+    let first = first.map(|(queue, reason, exchange)| (FIRST_DEATH, [&**exchange, queue, reason.name()]));
+    let last = deaths.first().map(|last| (LAST_DEATH, [&*last.exchange, &last.queue, last.reason.name()]));
     first.into_iter().chain(last).flat_map(|(names, values)| names.into_iter().zip(values))
 }
 

@@ -23,7 +23,7 @@ pub(super) fn history_of(headers: Table<'_>) -> History {
     if deaths.is_empty() {
         return History::default();
     }
-    let [queue, why, exchange] = FIRST_DEATH;
+    let [exchange, queue, why] = FIRST_DEATH;
     let first = || Some((text(headers, queue)?, reason(headers, why)?, text(headers, exchange)?));
     History { first_death: first(), deaths }
 }

@@ -9,7 +9,6 @@ use crate::spec::BasicProperties;
 use crate::spec::basic_properties::HEADERS;
 use fairlead_kernel::message::{Death, HeaderValue, Overlay, is_death_header};
 use fairlead_kernel::stream::OFFSET;
-use std::collections::BTreeMap;
 
 /// The header with routing keys that consumers must not see.
 const BCC: &str = "BCC";
@@ -78,8 +77,7 @@ fn headers(given: Option<Table<'_>>, overlay: &Overlay, delivery_count: Option<u
                 array.push_table(|table| put_death(table, death));
             }
         });
-        // RabbitMQ sends them in the order of their names.
-        for (name, text) in overlay.death_headers().collect::<BTreeMap<_, _>>() {
+        for (name, text) in overlay.death_headers() {
             headers.put_str(name, text);
         }
     }

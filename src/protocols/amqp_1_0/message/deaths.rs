@@ -60,7 +60,7 @@ fn put_death(map: &mut Writer<'_>, death: &Death) {
 pub(super) fn history(sections: &Sections<'_>) -> History {
     let records = elements(sections.annotation(names::DEATHS).unwrap_or(Field::Null));
     let deaths: Vec<_> = records.filter_map(read_death).take(MAX_DEATHS).collect();
-    let (map, [queue, why, exchange]) = (entries(sections.annotations), FIRST_DEATH);
+    let (map, [exchange, queue, why]) = (entries(sections.annotations), FIRST_DEATH);
     let first_death =
         deaths.first().and_then(|_| Some((text(&map, queue)?, reason(&map, why)?, text(&map, exchange)?)));
     History { deaths, first_death }
