@@ -180,6 +180,13 @@ pub trait Adapter: Send + 'static {
     fn session_end(&self) -> SessionEnd;
 }
 
+/// Whether a batch has a publish of this session, whose refusal would cancel the session's next settlement.
+#[inline]
+#[must_use]
+pub fn has_publish_of(batch: &[Publish<'_>], session: SessionId) -> bool {
+    batch.iter().rev().any(|publish| publish.session == session)
+}
+
 /// What a frame affects, which determines the frames that it must not overtake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameScope {

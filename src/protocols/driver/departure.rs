@@ -72,6 +72,16 @@ impl Departure {
         }
         is_discarded
     }
+
+    /// Keeps a settlement from removing messages after a publish of its session was discarded.
+    #[inline]
+    pub(crate) fn keep_jobs(&self, session: SessionId, request: &mut Request) {
+        if let Request::Settle { outcome: outcome @ (Outcome::Accepted | Outcome::Rejected), .. } = request
+            && self.failed_sessions.contains(&session)
+        {
+            *outcome = Outcome::Returned;
+        }
+    }
 }
 
 impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
@@ -111,25 +121,6 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             self.adapter.send_heartbeat();
         }
         self.departure.has_left
-    }
-
-    /// Keeps a request of a departed client from removing messages after a publish was discarded.
-    #[cold]
-    pub(crate) fn keep_jobs(&mut self, session: SessionId, request: &mut Request, now: Time) {
-        match request {
-            Request::Settle { outcome: outcome @ (Outcome::Accepted | Outcome::Rejected), .. }
-                if self.departure.failed_sessions.contains(&session) =>
-            {
-                *outcome = Outcome::Returned;
-            }
-            // Before a commit, an adapter uses this request to wait for the refusals of earlier publishes.
-            Request::LocateQueue { .. } => {
-                std::mem::take(&mut self.departure.nacks)
-                    .into_iter()
-                    .for_each(|nack| self.handle_event(nack, now));
-            }
-            _ => {}
-        }
     }
 
     /// Passes the nacks of discarded publishes to the adapter. Returns whether there were any.

@@ -238,9 +238,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     fn execute(&mut self, engine: &mut Connection, session: SessionId, mut request: Request, now: Time) {
         self.has_used_engine = true;
-        if self.departure.has_left() {
-            self.keep_jobs(session, &mut request, now);
-        }
+        self.departure.keep_jobs(session, &mut request);
         self.status.note_request(&request);
         if let Some(traces) = &mut self.traces {
             traces.note_request(session, &request);

@@ -26,8 +26,6 @@ pub(crate) struct State {
     pub(crate) reply_queues: BTreeMap<String, String>,
     /// Messages outside transactions whose queue was deleted after this connection had declared it.
     pub(crate) returned: Vec<Arc<Message>>,
-    /// Whether a SEND was not stored. The connection ends after the receipts of the frames before it.
-    pub(crate) has_lost_send: bool,
     /// A queue that was deleted between the last check of a transaction's queues and its commit.
     pub(crate) deleted_during_commit: Option<String>,
 }
@@ -97,22 +95,10 @@ async fn restore_queues(engine: &Engine, transaction: &str) -> Result<(), Fault>
     Ok(())
 }
 
-/// Waits for the refusal of any earlier SEND, which ends the connection and its procedure.
-///
-/// Every reply follows such a refusal, and the client's own node answers this request. [`Request::AwaitPublishes`] would
-/// also wait for each node that the connection has published to.
-async fn await_refusals(engine: &Engine) {
-    drop(engine.ask(SESSION, Request::LocateQueue { name: String::new() }).await);
-}
-
 pub(crate) async fn end_transaction(engine: Engine, name: String, commits: bool) -> Result<(), Fault> {
     if commits {
         // The transaction is still open, so that the end of the connection would requeue its deliveries.
         restore_queues(&engine, &name).await?;
-        await_refusals(&engine).await;
-        if engine.with(|state| state.has_lost_send) {
-            return Err(NOT_STORED.into());
-        }
     }
     let Transaction { session, settlements, .. } =
         engine.with(|state| state.transactions.remove(&name)).ok_or_else(|| unknown_transaction(&name))?;

@@ -136,7 +136,8 @@ impl Adapter for Connection {
         match self.state.requests.take_answer(event) {
             Some(event @ Event::Confirmed { accepted, .. }) => {
                 self.receipts.note(&event);
-                self.state.has_lost_send |= !accepted;
+                // The connection ends after the receipts of the frames before a nacked one.
+                self.awaits_receipts |= !accepted;
             }
             Some(Event::Returned { session: SESSION, message }) => self.state.returned.push(message),
             Some(Event::Returned { message, .. }) => {
@@ -308,7 +309,7 @@ impl Adapter for Connection {
     fn wants_input(&self) -> bool {
         self.procedure.is_none()
             && !self.is_stalled
-            && !self.state.has_lost_send
+            && (!self.awaits_receipts || self.receipts.is_empty())
             && self.phase != Phase::Disconnecting
             && self.receipts.len() < MAX_UNCONFIRMED
     }

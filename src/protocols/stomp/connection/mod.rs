@@ -36,6 +36,8 @@ pub struct Settings {
     pub max_unsettled: u32,
     /// How long a message may stay unacknowledged. Zero is no limit.
     pub acknowledgement_timeout: Duration,
+    /// Whether the broker is a node of a cluster.
+    pub is_node: bool,
 }
 
 /// Facts about the client.
@@ -89,6 +91,8 @@ pub struct Connection {
     procedure: Option<(Running, Then)>,
     /// Every SEND and every other frame with a receipt, in order.
     receipts: Confirms<Option<Box<str>>>,
+    /// Whether the next frame waits until all of these are decided.
+    awaits_receipts: bool,
     /// The receipt of the frame that has caused an error.
     failed_receipt: Option<Box<str>>,
     replies: Output,
@@ -115,6 +119,7 @@ impl Connection {
             state: State::default(),
             procedure: None,
             receipts: Confirms::default(),
+            awaits_receipts: false,
             failed_receipt: None,
             replies: Output::default(),
             error: None,

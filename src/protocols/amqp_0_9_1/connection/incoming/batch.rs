@@ -19,14 +19,6 @@ pub struct Batch<'a> {
     pub(crate) partial: Option<Partial<'a>>,
 }
 
-impl Batch<'_> {
-    /// Whether one of the complete messages was published on this channel.
-    #[inline]
-    pub(crate) fn has_channel(&self, channel: u16) -> bool {
-        self.complete.iter().rev().any(|publish| publish.session.0 == channel)
-    }
-}
-
 /// A message that has not arrived completely.
 #[derive(Debug)]
 pub(crate) struct Partial<'a> {

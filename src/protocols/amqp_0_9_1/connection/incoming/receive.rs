@@ -8,7 +8,7 @@ use crate::connection::handshaking::id_of;
 use crate::connection::{Connection, Phase};
 use crate::error::{Fault, ProtocolError};
 use crate::spec::{Method, ReplyCode, basic, channel, connection};
-use fairlead_adapter::Adapter;
+use fairlead_adapter::{Adapter, has_publish_of};
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::Request;
 
@@ -23,7 +23,9 @@ pub fn waits_for_publishes(frame: &Frame<'_>, batch: &Batch<'_>) -> bool {
     let Payload::Method(bytes) = frame.payload else { return false };
     match id_of(bytes) {
         basic::Publish::ID => false,
-        basic::Ack::ID | basic::Nack::ID | basic::Reject::ID => batch.has_channel(frame.channel),
+        basic::Ack::ID | basic::Nack::ID | basic::Reject::ID => {
+            has_publish_of(&batch.complete, SessionId(frame.channel))
+        }
         _ => !batch.complete.is_empty(),
     }
 }

@@ -8,6 +8,7 @@ use crate::channel::{Channel, Mode};
 use crate::connection::incoming::receive::not_implemented;
 use crate::error::Fault;
 use crate::spec::{FRAME_END, FRAME_METHOD, basic};
+use fairlead_adapter::has_publish_of;
 use fairlead_kernel::ids::{SessionId, Time};
 use fairlead_kernel::session::{Outcome, Request, Unsettled};
 use std::collections::VecDeque;
@@ -31,7 +32,7 @@ impl Connection {
         let Some((number, _)) = frames.first().and_then(single_ack) else { return 0 };
         if !matches!(self.phase, Phase::Open)
             || !self.takes_method(number, batch)
-            || batch.has_channel(number)
+            || has_publish_of(&batch.complete, SessionId(number))
         {
             return 0;
         }
