@@ -6,6 +6,7 @@ use crate::error::Fault;
 use crate::session::{Action, Batch, Handled, PublishResult, Session};
 use crate::spec::{amqp_error, connection_error, descriptor, link_error};
 use fairlead_kernel::SessionId;
+use fairlead_kernel::refusal::{Refusal, Unavailable};
 use fairlead_kernel::session::{Event, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,8 +80,13 @@ impl Sessions {
             Event::Verdict { session, number, verdict: Verdict::Unroutable } => {
                 cx.unconfirmed.mark_unroutable(session, number)
             }
-            Event::Verdict { session, number, verdict: Verdict::Refused(refusal) } => self
-                .conclude_publishes(session, (number, number), &PublishResult::Refused(refusal.into()), cx),
+            Event::Verdict { session, number, verdict: Verdict::Refused(refusal) } => {
+                // The sender should try again later, as after the nack of a queue that fails while it waits.
+                let is_away =
+                    matches!(refusal, Refusal::Unavailable(Unavailable::Node(_) | Unavailable::Leader));
+                let fault = if is_away { Fault::limit(refusal) } else { refusal.into() };
+                self.conclude_publishes(session, (number, number), &PublishResult::Refused(fault), cx)
+            }
             Event::Verdict { verdict: Verdict::Duplicate, .. } => {}
             Event::Drained { session, consumer } => {
                 cx.schedule(channel_of(session), Action::Drained(consumer))

@@ -28,7 +28,7 @@ pub(super) fn report_lost_publishes(batch: &mut Batch<'_, '_>, lists: &BatchScra
         }
     }
     for (index, place) in outcomes.into_iter().filter_map(|(index, down)| Some((index, down?))) {
-        batch.end_session_if_silent(index as usize, nodes.away(place));
+        batch.report_refusal(index as usize, nodes.away(place));
     }
 }
 

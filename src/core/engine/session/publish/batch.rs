@@ -260,7 +260,7 @@ impl<'b, 'p> Batch<'b, 'p> {
 
     /// Ends the session of a lost publish if it is silent. The session's other publishes in the batch still reach their
     /// queues.
-    pub(crate) fn end_session_if_silent(&mut self, index: usize, refusal: Refusal) {
+    fn end_session_if_silent(&mut self, index: usize, refusal: Refusal) {
         let session = self.publishes[index].session;
         let ends_it =
             |event: &Event| matches!(event, Event::PublishRefused { session: it, .. } if *it == session);
@@ -272,9 +272,9 @@ impl<'b, 'p> Batch<'b, 'p> {
         }
     }
 
-    /// Makes sure that the publisher learns of a publish that the broker refuses for its own shortage. A nack is not
+    /// Makes sure that the publisher learns of a publish that no queue gets, for a shortage or an outage. A nack is not
     /// enough for an independent publish, because AMQP 1.0 ignores the nack of a pre-settled message.
-    pub(super) fn report_shortage(&mut self, index: usize, refusal: Refusal) {
+    pub(crate) fn report_refusal(&mut self, index: usize, refusal: Refusal) {
         let Publish { session, confirm, independent, .. } = self.publishes[index];
         match confirm {
             None => self.end_session_if_silent(index, refusal),

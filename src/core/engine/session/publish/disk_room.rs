@@ -189,7 +189,7 @@ fn withdraw(batch: &mut Batch<'_, '_>, lists: &mut BatchScratch, excess: &Excess
     }
     for index in excess.publishes.iter().map(|index| *index as usize) {
         batch.count_if_silent(&batch.publishes[index], DiscardReason::Refused);
-        batch.report_shortage(index, excess.refusal.clone());
+        batch.report_refusal(index, excess.refusal.clone());
     }
     batch.caller.services.counters().add(Counter::Refused, excess.publishes.len() as u64);
     lists.refused.extend(&excess.publishes);

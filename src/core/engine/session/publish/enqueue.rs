@@ -85,7 +85,7 @@ fn report_refused_delays(batch: &mut Batch<'_, '_>, queue: &str, publishes: &[u3
         );
     }
     for index in publishes {
-        batch.report_shortage(*index as usize, Refusal::TooMany { bound: Bound::DelayMemory, limit });
+        batch.report_refusal(*index as usize, Refusal::TooMany { bound: Bound::DelayMemory, limit });
     }
 }
 
