@@ -2,7 +2,7 @@
 
 use crate::draw::settings::{DEAD_LETTER_KEY, dead_letter_exchange};
 use crate::model::{Answer, Preview, status_topic};
-use crate::oracle::access;
+use crate::oracle::{access, previews};
 use crate::plan::{Action, Condition, Order, Plan, Queue, Settings, Step, User};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
@@ -38,9 +38,9 @@ fn routing_keys(plan: &Plan, queue: usize) -> BTreeSet<String> {
     let name = &*plan.queues[queue].name;
     let used =
         plan.batches().filter_map(|it| it.topic.or(it.queues.contains(&queue).then(|| name.to_owned())));
-    // In a cluster, an oracle publishes too.
-    let keys =
-        used.chain([DEAD_LETTER_KEY].into_iter().chain((plan.nodes > 1).then_some(name)).map(str::to_owned));
+    // In a cluster, an oracle publishes too. A retry queue returns its messages by the name.
+    let has_name = plan.nodes > 1 || plan.queues.iter().any(|it| it.is_retry_queue);
+    let keys = used.chain([DEAD_LETTER_KEY].into_iter().chain(has_name.then_some(name)).map(str::to_owned));
     // A bridge publishes with the name of its target.
     let has_bridges =
         plan.steps.iter().any(|it| matches!(it, Step::Administer(Order { action: Action::Bridge, .. })));
@@ -91,6 +91,8 @@ impl World {
             format!("{method} /api/{}policies/%2F/{number}", if is_operator { "operator-" } else { "" })
         };
         let on_bridge = |method, rest| format!("{method} /api/bridges/%2F/{number}{rest}");
+        let get =
+            |mode| (on_queue("POST", "/get"), json!({"count": 10, "ackmode": mode, "encoding": "base64"}));
         let binding = format!("/api/bindings/%2F/e/amq.topic/q/{name}");
         match action {
             Action::SetPolicy { is_operator, settings } => {
@@ -99,6 +101,7 @@ impl World {
             Action::DeletePolicy { is_operator } => (on_policy("DELETE", *is_operator), none),
             Action::Update(arguments) => (on_queue("PATCH", ""), json!({"arguments": arguments})),
             Action::Purge => (on_queue("DELETE", "/contents"), none),
+            Action::PurgeKey => (on_queue("DELETE", "/keys?key=0"), none),
             Action::Delete => (on_queue("DELETE", ""), none),
             Action::DeleteIf(Condition::Empty) => (on_queue("DELETE", "?if-empty=true"), none),
             Action::DeleteIf(Condition::Drained) => (on_queue("DELETE", "?if-drained=true"), none),
@@ -119,11 +122,15 @@ impl World {
             }
             Action::Discard => (on_queue("POST", "/discard"), json!({"count": 10})),
             Action::Deliver => (on_queue("POST", "/deliver"), json!({})),
-            Action::Browse => (on_queue("POST", "/browse"), json!({"count": 10})),
-            Action::Get => (
-                on_queue("POST", "/get"),
-                json!({"count": 10, "ackmode": "ack_requeue_true", "encoding": "base64"}),
-            ),
+            Action::DiscardKey => (on_queue("POST", "/discard"), json!({"selector": "key = '0'"})),
+            Action::Edit => (on_queue("POST", "/edit"), json!({"headers": {"edited": true}})),
+            Action::Browse => (on_queue("POST", "/browse"), json!({"count": 10, "encoding": "base64"})),
+            Action::Summary => (on_queue("POST", "/summary"), json!({})),
+            Action::Rewind => (on_queue("PUT", "/offsets/reader"), json!({"offset": 0})),
+            Action::Get => get("ack_requeue_true"),
+            Action::Take => get("ack_requeue_false"),
+            Action::Reject => get("reject_requeue_false"),
+            Action::RestartBridge => (on_bridge("POST", "/restart"), none),
             Action::Bridge => (on_bridge("PUT", ""), self.bridge(*number)),
             Action::PauseBridge => (on_bridge("POST", "/pause"), none),
             Action::ResumeBridge => (on_bridge("POST", "/resume"), none),
@@ -135,9 +142,22 @@ impl World {
     }
 
     fn send(&mut self, order: &Order, query: &str) -> Checked<(Answer, Vec<u8>)> {
-        let (request, body) = self.request(order);
+        let (request, mut body) = self.request(order);
+        if order.action == Action::Edit {
+            let browse = request.replace("/edit", "/browse");
+            let (_, first) = self.http_as(User::Administrator, order.node, &browse, r#"{"truncate": 0}"#)?;
+            body["id"] = serde_json::from_slice::<Value>(&first).unwrap_or_default()[0]["id"].clone();
+        }
+        let separator = if query.is_empty() {
+            ""
+        } else if request.contains('?') {
+            "&"
+        } else {
+            "?"
+        };
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let (status, body) = self.http_as(order.user, order.node, &format!("{request}{query}"), &body)?;
+        let (status, body) =
+            self.http_as(order.user, order.node, &format!("{request}{separator}{query}"), &body)?;
         access::check_action(&self.model, order, status)?;
         let answer = match status {
             200..300 => Answer::Done,
@@ -150,9 +170,18 @@ impl World {
     }
 
     fn carry_out(&mut self, order: &Order, query: &str, preview: Option<Preview>) -> Checked<Answer> {
-        let change = self.model.begin_change(order.queue, &order.action, preview);
+        let (began, taker) = (self.now(), self.begin_taking(order));
+        let change = self.model.begin_change(order, preview);
         let (answer, body) = self.send(order, query)?;
+        if answer == Answer::Done && (taker.is_some() || matches!(order.action, Action::Browse | Action::Get))
+        {
+            self.read_messages(order, taker, &body)?;
+        }
         let losses = losses(&serde_json::from_slice(&body).unwrap_or_default());
+        if let (Answer::Done, Some(announced)) = (answer, preview.map(|it| it.losses).or(losses)) {
+            let limit = preview.filter(|_| order.action == Action::Purge);
+            previews::check(&self.model, order, announced, limit.map_or(began, |it| it.began));
+        }
         if answer == Answer::Done && order.action.changes_settings() && losses.is_none() && !self.is_rabbitmq
         {
             record("truth: a change does not report its effects", format_args!("{order:?}"));
@@ -166,8 +195,9 @@ impl World {
     }
 
     pub fn preview(&mut self, order: Order) -> Checked {
-        let body: Value = serde_json::from_slice(&self.send(&order, "?dry_run=true")?.1).unwrap_or_default();
-        let preview = Preview { losses: losses(&body).unwrap_or(0), messages: self.model.messages.len() };
+        let began = self.now();
+        let body: Value = serde_json::from_slice(&self.send(&order, "dry_run=true")?.1).unwrap_or_default();
+        let preview = Preview { losses: losses(&body).unwrap_or(0), began, at: self.now() };
         self.previewed = body["preview"]["confirm"].as_str().map(|token| Previewed {
             order,
             token: escape(token),
@@ -178,7 +208,7 @@ impl World {
 
     pub fn confirm(&mut self) -> Checked {
         let Some(Previewed { order, token, preview }) = self.previewed.take() else { return Ok(()) };
-        let answer = self.carry_out(&order, &format!("?confirm={token}"), Some(preview))?;
+        let answer = self.carry_out(&order, &format!("confirm={token}"), Some(preview))?;
         reach(format!("confirmation: {answer:?}"));
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Begins and ends the faults of a plan, and tells the model what they allow.
 
-use crate::oracle::fate;
-use crate::plan::{Fault, User};
+use crate::oracle::{fate, truth};
+use crate::plan::{Fault, Queue, User};
 use crate::report::{Checked, note, reach, violation};
 use crate::site::Files;
 use crate::world::World;
@@ -12,6 +12,10 @@ use serde_json::json;
 const SHORT_PAUSE: u64 = 12_000;
 /// Milliseconds that a graceful stop may take.
 const STOP_TIMEOUT: u64 = 60_000;
+/// Milliseconds for which two nodes are dead. This is longer than a publish waits for a leader.
+const WITHOUT_MAJORITY: u64 = 20_000;
+/// Milliseconds that the groups may take to use a replaced node.
+const REBUILT_AFTER: u64 = 60_000;
 const EXPORT: &str = "/api/journal/exports/1";
 
 #[derive(Deserialize)]
@@ -27,6 +31,10 @@ impl World {
         self.heal()?;
         self.fault = Some((node, fault));
         self.model.begin_fault();
+        let is_lost = matches!(fault, Fault::Kill | Fault::PowerCut | Fault::FailingMachine);
+        if matches!(fault, Fault::Restart | Fault::Drain) || (is_lost && self.model.is_cluster) {
+            self.model.spare_node(node);
+        }
         if !matches!(fault, Fault::Pause(..SHORT_PAUSE) | Fault::CutLink(..SHORT_PAUSE) | Fault::BrokenLinks)
         {
             self.model.doubt_node(node);
@@ -34,6 +42,12 @@ impl World {
         match fault {
             Fault::Kill | Fault::PowerCut => self.crash(node, fault),
             Fault::Outage => (0..self.plan.nodes).for_each(|node| self.crash(node, fault)),
+            Fault::LostMajority => {
+                (1..self.plan.nodes).for_each(|it| self.crash((node + it) % self.plan.nodes, fault));
+                let end = self.now() + WITHOUT_MAJORITY;
+                truth::check_readiness(self)?;
+                self.run_until(end.saturating_sub(self.now()), |_| false)?;
+            }
             Fault::FailingMachine => {
                 self.site.begin(node, Fault::CutLink(500));
                 self.run_until(500, |_| false)?;
@@ -61,7 +75,15 @@ impl World {
             }
         }
         let lasts = self.model.is_cluster || self.site.is_running(node);
-        if lasts && !matches!(fault, Fault::Pause(_) | Fault::CutLink(_) | Fault::Outage | Fault::BrokenLinks)
+        if lasts
+            && !matches!(
+                fault,
+                Fault::Pause(_)
+                    | Fault::CutLink(_)
+                    | Fault::Outage
+                    | Fault::LostMajority
+                    | Fault::BrokenLinks
+            )
         {
             Ok(())
         } else {
@@ -80,10 +102,33 @@ impl World {
         self.has_lost_replicas = true;
         if is_replaced {
             self.site.replace_disk(node, Files::new())?;
-            return self.heal();
+            self.heal()?;
+            // The model does not know which nodes have got its local queues.
+            self.has_lost_replicas =
+                self.plan.queues.iter().any(Queue::is_local) || !self.await_redundancy()?;
+            return Ok(());
         }
         (self.fault, self.forgotten) = (None, Some(node));
         Ok(())
+    }
+
+    /// Returns whether each node says in time that it can be stopped.
+    fn await_redundancy(&mut self) -> Checked<bool> {
+        let end = self.now() + REBUILT_AFTER;
+        for node in 0..self.plan.nodes {
+            while self
+                .http_as(User::Administrator, node, "GET /api/health/checks/node-is-quorum-critical", "")?
+                .0
+                != 200
+            {
+                if self.now() > end {
+                    return Ok(false);
+                }
+                self.run_until(1_000, |_| false)?;
+            }
+        }
+        reach("node: replaced".to_owned());
+        Ok(true)
     }
 
     fn command_node(&mut self, command: &str, node: usize) -> Checked {

@@ -4,7 +4,7 @@
 //! - `plan`: a run as data. `draw` generates one, `shrink` reduces one, `validate` checks one, and `kept` stores
 //!   them.
 //! - `search`: runs plans in child processes.
-//! - `world`, `setup`, `steps`, `actions`, `faults`: the run of one plan.
+//! - `world`, `setup`, `steps`, `actions`, `http_messages`, `faults`: the run of one plan.
 //! - `site`, `os`: the brokers, and the machines under them.
 //! - `client`: clients that send bytes.
 //! - `model`, `oracle`: the facts of a run, and the rules for them. `bug` shows that the rules can fail.
@@ -17,6 +17,7 @@ mod client;
 mod coverage;
 mod draw;
 mod faults;
+mod http_messages;
 mod kept;
 mod model;
 mod oracle;
@@ -43,8 +44,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-/// The kept plans, from the root of the repository.
-const KEPT: &str = "src/testing/generator/known";
+const KEPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/known");
 
 /// Run the kept plans and then fresh seeds, or replay one plan.
 #[derive(Parser)]

@@ -33,7 +33,7 @@ impl Plan {
     /// What the steps publish, with one result for each worker.
     pub fn batches(&self) -> impl Iterator<Item = Batch> {
         self.steps.iter().filter_map(|step| match step {
-            Step::Publish { batch, .. } => Some(batch.clone()),
+            Step::Publish { batch, .. } | Step::Post { batch, .. } => Some(batch.clone()),
             Step::Crowd { step, .. } if let Step::Publish { batch, .. } = &**step => Some(batch.clone()),
             Step::Consume { settling: Settling::Work { results }, .. } => Some(Batch::result(*results)),
             Step::Consume { settling: Settling::Continue, queue, .. } => Some(Batch::result(Some(*queue))),
@@ -60,6 +60,11 @@ pub struct Queue {
     /// Whether its dead letters reach it by the name of their last queue instead of their routing keys.
     #[serde(default)]
     pub is_routed_by_headers: bool,
+    /// Whether its arguments send its own dead letters back to the queue from which it takes them, as a retry loop does.
+    #[serde(default)]
+    pub is_retry_queue: bool,
+    #[serde(default)]
+    pub is_auto_delete: bool,
 }
 
 impl Queue {
@@ -99,6 +104,9 @@ pub struct Profile {
     /// Whether its MQTT session has a retained status, which its will replaces.
     #[serde(default)]
     pub has_will: bool,
+    /// Whether it speaks MQTT 3.1.1, which has no properties, instead of MQTT 5.
+    #[serde(default)]
+    pub is_mqtt_3: bool,
 }
 
 impl Profile {
@@ -113,6 +121,7 @@ impl Profile {
             has_heartbeats: false,
             session: None,
             has_will: false,
+            is_mqtt_3: false,
         }
     }
 
@@ -140,6 +149,8 @@ pub enum User {
     Administrator,
     /// A configured user that may only read.
     Reader,
+    /// A configured user that may only write.
+    Writer,
     /// A stored user that may do everything until [`Step::Revoke`].
     Contractor,
     /// A configured user that states no permissions.
@@ -156,6 +167,7 @@ impl User {
         match self {
             User::Administrator | User::Remote => "admin",
             User::Reader => "reader",
+            User::Writer => "writer",
             User::Contractor => "contractor",
             User::Stranger => "stranger",
         }
@@ -172,8 +184,9 @@ pub enum Publishing {
 }
 
 /// What a consumer does with a delivery.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Settling {
+    #[default]
     Acknowledge,
     /// It has asked for no acknowledgements.
     Automatic,
@@ -181,12 +194,13 @@ pub enum Settling {
     RequeueOnce,
     /// It rejects a message without requeueing it.
     Reject,
+    /// It holds its deliveries until [`Step::Settle`].
     Never,
+    /// It holds one message in seven, requeues one once, rejects one, and acknowledges the others.
+    Mixed,
     /// It publishes a result to this queue, or to a missing exchange, and then acknowledges on the same channel. A worker
     /// has a connection of its own, and only acknowledges a message that is a result itself.
-    Work {
-        results: Option<usize>,
-    },
+    Work { results: Option<usize> },
     /// A worker that acknowledges a job, and then publishes a successor with the same id to the same queue.
     Continue,
 }
@@ -214,6 +228,9 @@ pub struct Batch {
     pub topic: Option<String>,
     pub count: u64,
     pub size: u64,
+    /// The bytes of a further header.
+    pub padding: u64,
+    pub has_priorities: bool,
     pub is_persistent: bool,
     pub delay: u64,
     /// Whether the messages of a topic wait in the delayed exchange instead of their queues.
@@ -257,6 +274,8 @@ pub enum Action {
     /// Changes arguments in place. Null removes one.
     Update(Settings),
     Purge,
+    /// Purges the key 0 of a fair queue.
+    PurgeKey,
     Delete,
     DeleteIf(Condition),
     /// Moves a local queue into a group.
@@ -268,17 +287,29 @@ pub enum Action {
     Retry,
     /// Moves dead letters to the queue to which they were published.
     Move,
+    /// Retries the first dead letter with a further header.
+    Edit,
     Discard,
+    /// Discards the messages with the key 0, by a selector.
+    DiscardKey,
     Deliver,
     Browse,
+    Summary,
+    /// Lets the named readers of a stream begin again.
+    Rewind,
     /// Gets messages, and requeues them.
     Get,
+    /// Gets messages, and acknowledges them.
+    Take,
+    /// Gets messages, and rejects them.
+    Reject,
     /// Closes those of [`User::Administrator`].
     CloseConnections,
     /// Creates a bridge to the queue for its dead letters. From that queue, it leads back and runs only once.
     Bridge,
     PauseBridge,
     ResumeBridge,
+    RestartBridge,
     DeleteBridge,
 }
 
@@ -296,7 +327,7 @@ impl Action {
 
     pub fn has_preview(&self) -> bool {
         use Action::*;
-        self.changes_settings() || matches!(self, Purge | Delete | Unbind)
+        self.changes_settings() || matches!(self, Purge | PurgeKey | Delete | Unbind)
     }
 }
 
@@ -306,6 +337,8 @@ pub enum Fault {
     PowerCut,
     /// All nodes lose their power.
     Outage,
+    /// The other two nodes are dead for 20 s.
+    LostMajority,
     /// The process is told to stop.
     Restart,
     /// After so many syncs, one fails.
@@ -334,6 +367,10 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Revocation {
     EmptyPatterns,
+    /// It loses only its permission to read.
+    EmptyReadPattern,
+    /// It may no longer use any key of `amq.topic`.
+    EmptyTopicPatterns,
     DeletePermissions,
     DeleteUser,
     /// Another user with all permissions and another password gets its name.
@@ -345,6 +382,11 @@ pub enum Revocation {
 #[serde(deny_unknown_fields)]
 pub enum Step {
     Publish {
+        client: usize,
+        batch: Batch,
+    },
+    /// The user of the client publishes over HTTP.
+    Post {
         client: usize,
         batch: Batch,
     },
@@ -367,6 +409,9 @@ pub enum Step {
         queue: usize,
         prefetch: u16,
         settling: Settling,
+        /// Whether a selector lets it take only the messages whose keys end in 0.
+        #[serde(default)]
+        is_selective: bool,
     },
     /// The client asks for so many messages, one at a time.
     Poll {
@@ -379,11 +424,18 @@ pub enum Step {
     Cancel {
         client: usize,
     },
+    /// The client settles the deliveries that it holds.
+    Settle {
+        client: usize,
+        settling: Settling,
+    },
     /// The client reads a stream.
     Read {
         client: usize,
         queue: usize,
         start: Start,
+        #[serde(default)]
+        settling: Settling,
     },
     /// So many new connections, which are like the step's client, take the step too. With `stalls`, they then stop.
     Crowd {
@@ -414,6 +466,17 @@ pub enum Step {
     Leave {
         client: usize,
     },
+    /// The client ends its connection as its protocol says.
+    Close {
+        client: usize,
+    },
+    /// The client connects to this node, and its old socket stays open, as after a change of its network.
+    Roam {
+        client: usize,
+        node: usize,
+    },
+    /// A queue that an operator has deleted is declared and bound again.
+    Declare(usize),
     /// During an alarm, the clients that wait give up.
     GiveUp,
     Administer(Order),
@@ -430,7 +493,8 @@ pub enum Step {
     Heal,
     /// The network works again after this time, which may be while the next step waits for an answer.
     ReconnectIn(u64),
-    /// The node is killed, and removed from its cluster. It may join again with an empty disk. Later faults are skipped.
+    /// The node is killed, and removed from its cluster. It may join again with an empty disk. Later faults are skipped,
+    /// unless it has become a full member again.
     Forget {
         node: usize,
         #[serde(default)]

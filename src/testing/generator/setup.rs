@@ -2,13 +2,16 @@
 
 use crate::client::Task;
 use crate::model::{Certainty, QueueState};
+use crate::oracle::service;
 use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Queue, Role, Step, User};
-use crate::report::{Checked, violation};
+use crate::report::{Checked, reach, violation};
 use crate::world::World;
 use serde_json::json;
 
 pub const CONTRACTOR: &str = "/api/users/contractor";
 pub const CONTRACTOR_PERMISSIONS: &str = "/api/permissions/%2F/contractor";
+/// More retries than any plan has time for.
+const ENDLESS: usize = 1 << 20;
 const ALL_PERMISSIONS: &str = r#"{"configure": ".*", "write": ".*", "read": ".*"}"#;
 
 impl World {
@@ -29,7 +32,15 @@ impl World {
             self.plan.queues.iter().map(|it| QueueState::new(it.clone(), self.now())).collect();
         // The last queues take the dead letters, so the first ones cannot expire while these are declared.
         for (number, queue) in self.plan.queues.clone().iter().enumerate().rev() {
+            self.model.queues[number] = QueueState::new(queue.clone(), self.now());
             self.declare(number, queue)?;
+            // The consumer of a session's first connection has had no messages.
+            self.model.connections.iter_mut().for_each(|connection| connection.consumers.clear());
+        }
+        for queue in 0..self.plan.queues.len() {
+            if self.model.has_retry_loop(queue) {
+                self.model.queues[queue].retries = ENDLESS;
+            }
         }
         self.settle()
     }
@@ -39,10 +50,11 @@ impl World {
         self.demand(0, "DELETE /api/vhosts/%2F", "")?;
         self.demand(0, "PUT /api/vhosts/%2F", "{}")?;
         let user = json!({"password": User::PASSWORD, "tags": "management"}).to_string();
-        for name in [User::Reader, User::Stranger].map(User::name) {
+        for name in [User::Reader, User::Writer, User::Stranger].map(User::name) {
             self.demand(0, &format!("PUT /api/users/{name}"), &user)?;
         }
         self.demand(0, "PUT /api/permissions/%2F/admin", ALL_PERMISSIONS)?;
+        self.demand(0, "PUT /api/permissions/%2F/writer", r#"{"configure": "", "write": ".*", "read": ""}"#)?;
         self.demand(0, "PUT /api/permissions/%2F/reader", r#"{"configure": "", "write": "", "read": ".*"}"#)
             .map(drop)
     }
@@ -59,14 +71,32 @@ impl World {
         self.demand(node, &format!("PUT {CONTRACTOR_PERMISSIONS}"), ALL_PERMISSIONS).map(drop)
     }
 
+    /// Declares a queue again that an operator has deleted.
+    pub fn declare_again(&mut self, number: usize) -> Checked {
+        let (queue, state) = (self.plan.queues[number].clone(), &self.model.queues[number]);
+        let is_simple = state.is_declared && queue.role != Role::Session && !queue.is_stream();
+        // A broker that is short of memory refuses declarations.
+        if state.deleted_at.is_none()
+            || !is_simple
+            || self.has_lost_replicas
+            || service::may_be_short(&self.model)
+        {
+            return Ok(());
+        }
+        self.heal()?;
+        self.model.begin_declaration(number);
+        self.declare(number, &queue)?;
+        self.model.end_declaration(number);
+        reach("queue: declared again".to_owned());
+        Ok(())
+    }
+
     fn declare(&mut self, number: usize, queue: &Queue) -> Checked {
-        self.model.queues[number] = QueueState::new(queue.clone(), self.now());
         let client = self.add_client(Profile::for_queue(queue.node, number, queue), [Task::Declare(number)]);
         if !self.run_until(30_000, |world| !world.clients[client].is_waiting())? {
             return violation("progress: a new broker does not answer a declaration", number);
         }
         self.clients[client].leave(&mut self.model);
-        self.model.connections.iter_mut().for_each(|connection| connection.consumers.clear());
         let bind = Order { user: User::Administrator, node: queue.node, queue: number, action: Action::Bind };
         match queue.role {
             Role::Work if queue.pattern.is_some() => self.administer(&bind).map(drop),

@@ -32,6 +32,11 @@ fn variants(plan: &Plan) -> Vec<Plan> {
                 (batch.delay, batch.is_held, batch.time_to_live, batch.keys) = (0, false, 0, 0);
             }
         });
+        add(&|plan| {
+            if let Step::Publish { batch, .. } = &mut plan.steps[at] {
+                (batch.padding, batch.has_priorities, batch.is_retained) = (0, false, false);
+            }
+        });
     }
     variants
 }

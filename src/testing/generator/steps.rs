@@ -1,7 +1,8 @@
 //! Runs a plan: its setup, its steps, and then the oracles.
 
 use crate::client::Task;
-use crate::oracle::{census, fate, memory, progress, reports, truth, warnings};
+use crate::model::Revoked;
+use crate::oracle::{census, fate, memory, progress, reports, service, truth, warnings};
 use crate::plan::{Profile, Protocol, Publishing, Revocation, Settling, Step, User};
 use crate::report::{Checked, note};
 use crate::setup::{CONTRACTOR, CONTRACTOR_PERMISSIONS};
@@ -13,12 +14,14 @@ fn assignment(step: Step) -> Option<(usize, Task)> {
         Step::Publish { client, batch, .. } => (client, Task::Publish(batch)),
         Step::Commit { client } => (client, Task::Commit),
         Step::Rollback { client } => (client, Task::Rollback),
-        Step::Consume { client, queue, prefetch, settling } => {
-            (client, Task::Consume { queue, prefetch, settling })
+        Step::Consume { client, queue, prefetch, settling, is_selective } => {
+            (client, Task::Consume { queue, prefetch, settling, is_selective })
         }
         Step::Poll { client, queue, count, settling } => (client, Task::Poll { queue, count, settling }),
         Step::Cancel { client } => (client, Task::Cancel),
-        Step::Read { client, queue, start } => (client, Task::Read { queue, start }),
+        Step::Read { client, queue, start, settling } => (client, Task::Read { queue, start, settling }),
+        Step::Settle { client, settling } => (client, Task::Settle(settling)),
+        Step::Close { client } => (client, Task::Close),
         Step::Purge { client, queue } => (client, Task::Purge(queue)),
         _ => return None,
     })
@@ -47,6 +50,8 @@ impl World {
         }
         truth::check_under_faults(self)?;
         census::check(self)?;
+        reports::check_findings(self)?;
+        service::check_bystander(self)?;
         note(format_args!("the faults end"));
         progress::check_recovery(self)?;
         let now = self.now();
@@ -70,6 +75,14 @@ impl World {
             }
             Step::Stall { client } => self.stall(client),
             Step::Leave { client } => self.clients[client].leave(&mut self.model),
+            Step::Roam { node, .. } if self.forgotten == Some(node) => {}
+            Step::Roam { client, node } => {
+                let old = self.clients[client].roam(node);
+                self.clients.push(old);
+                self.stall(self.clients.len() - 1);
+            }
+            Step::Post { client, batch } => self.post(self.plan.clients[client], batch)?,
+            Step::Declare(queue) => self.declare_again(queue)?,
             Step::GiveUp => truth::check_departures(self)?,
             Step::Count => census::check(self)?,
             Step::Watch => warnings::check(self)?,
@@ -149,27 +162,36 @@ impl World {
         Ok(())
     }
 
-    fn revoke(&mut self, revocation: Revocation) -> Checked {
-        if self.model.revocation.is_some() || !self.has_contractor() {
+    fn revoke(&mut self, kind: Revocation) -> Checked {
+        if self.model.revoked.is_some() || !self.has_contractor() {
             return Ok(());
         }
-        (self.model.revocation, self.model.keeps_entry) =
-            (Some(false), revocation == Revocation::EmptyPatterns);
-        let (request, body) = match revocation {
-            Revocation::EmptyPatterns => {
-                (format!("PUT {CONTRACTOR_PERMISSIONS}"), r#"{"configure": "", "write": "", "read": ""}"#)
-            }
+        self.model.revoked = Some(Revoked { kind, is_committed: false, known_since: None });
+        // The broker removes the filters that a session may no longer have.
+        for session in
+            self.plan.clients.iter().filter(|it| it.user == User::Contractor).filter_map(|it| it.session)
+        {
+            self.model.queues[session].may_be_gone = true;
+        }
+        let put = format!("PUT {CONTRACTOR_PERMISSIONS}");
+        let (request, body) = match kind {
+            Revocation::EmptyPatterns => (put, r#"{"configure": "", "write": "", "read": ""}"#),
+            Revocation::EmptyReadPattern => (put, r#"{"configure": ".*", "write": ".*", "read": ""}"#),
+            Revocation::EmptyTopicPatterns => (
+                "PUT /api/topic-permissions/%2F/contractor".to_owned(),
+                r#"{"exchange": "amq.topic", "write": "^other$", "read": "^other$"}"#,
+            ),
             Revocation::DeletePermissions => (format!("DELETE {CONTRACTOR_PERMISSIONS}"), ""),
             Revocation::DeleteUser | Revocation::ReplaceUser => (format!("DELETE {CONTRACTOR}"), ""),
         };
         // A change waits for a node that has failed, and the cluster may then refuse it.
         let (status, _) = self.http_as(User::Administrator, self.healthy_node(), &request, body)?;
+        let is_committed = (200..300).contains(&status);
         // A node that is cut off keeps the permissions that it last knew.
-        self.model.is_revocation_committed = (200..300).contains(&status);
-        let is_certain = self.model.is_revocation_committed && self.fault.is_none();
-        (self.model.revocation, self.model.sent_before_revocation) =
-            (Some(is_certain), self.model.messages.len());
-        if revocation == Revocation::ReplaceUser && is_certain {
+        let known_since =
+            (is_committed && self.fault.is_none()).then(|| (self.model.messages.len(), self.now()));
+        self.model.revoked = Some(Revoked { kind, is_committed, known_since });
+        if kind == Revocation::ReplaceUser && known_since.is_some() {
             self.add_contractor("another password")?;
         }
         Ok(())

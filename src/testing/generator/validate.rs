@@ -53,6 +53,9 @@ impl Plan {
             Role::DeadLetters { source } if source >= position => {
                 Err("its source must be an earlier queue".to_owned())
             }
+            Role::Work | Role::Session if queue.is_retry_queue => {
+                Err("a retry queue needs the role DeadLetters".to_owned())
+            }
             _ => self.check_node(queue.node),
         }
     }
@@ -70,7 +73,9 @@ impl Plan {
     fn check_step(&self, step: &Step) -> Result<(), String> {
         use Step::*;
         match step {
-            Publish { client, batch } => self.check_client(*client).and(self.check_batch(batch)),
+            Publish { client, batch } | Post { client, batch } => {
+                self.check_client(*client).and(self.check_batch(batch))
+            }
             Consume { client, queue, settling: Settling::Work { results: Some(results) }, .. } => {
                 self.check_client(*client).and(self.check_queue(*queue.max(results)))
             }
@@ -82,7 +87,11 @@ impl Plan {
             | Rollback { client }
             | Cancel { client }
             | Stall { client }
+            | Settle { client, .. }
+            | Close { client }
             | Leave { client } => self.check_client(*client),
+            Roam { client, node } => self.check_client(*client).and(self.check_node(*node)),
+            Declare(queue) => self.check_queue(*queue),
             Crowd { step, .. } => self.check_step(step),
             Administer(Order { node, queue, .. }) | Preview(Order { node, queue, .. }) => {
                 self.check_node(*node).and(self.check_queue(*queue))

@@ -1,8 +1,9 @@
 //! An AMQP 0-10 client. Unless it is a worker, it consumes in a session of its own.
 
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER};
 use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Outcome};
+use crate::oracle::content;
 use crate::plan::{Profile, Publishing, User};
 use crate::report::{Checked, violation};
 use fairlead_amqp_0_10::codec::frame::{self, put_control};
@@ -40,20 +41,25 @@ fn malformed<T>(what: impl Debug) -> Checked<T> {
 }
 
 fn encode_header(message: &Message, key: &str) -> Vec<u8> {
-    let headers = codec::map_of(2 + usize::from(message.delay > 0), |out| {
-        for name in [KEY_HEADER, ID_HEADER] {
-            codec::put_text_entry(out, name, &message.key.to_string());
-        }
-        if message.delay > 0 {
-            codec::writer::put_str8(out, message.delay_header());
-            codec::writer::put_uint8(out, INT64);
-            codec::writer::put_uint64(out, message.delay);
-        }
-    });
+    let headers =
+        codec::map_of(2 + usize::from(message.delay > 0) + usize::from(message.padding > 0), |out| {
+            if message.padding > 0 {
+                codec::put_text_entry(out, PADDING_HEADER, &content::padding(message.padding));
+            }
+            for name in [KEY_HEADER, ID_HEADER] {
+                codec::put_text_entry(out, name, &message.key.to_string());
+            }
+            if message.delay > 0 {
+                codec::writer::put_str8(out, message.delay_header());
+                codec::writer::put_uint8(out, INT64);
+                codec::writer::put_uint64(out, message.delay);
+            }
+        });
     let (mut header, delivery_mode) = (Vec::new(), message.is_persistent.then_some(DeliveryMode::PERSISTENT));
     DeliveryProperties {
         routing_key: Some(key),
         delivery_mode,
+        priority: (message.priority > 0).then_some(message::DeliveryPriority(message.priority)),
         ttl: message.time_to_live,
         ..Default::default()
     }
@@ -127,6 +133,7 @@ impl Amqp010 {
                 return Ok(Some(Event::Opened));
             }
             Control::ConnectionHeartbeat(_) => {}
+            Control::ConnectionCloseOk(_) => return Ok(Some(Event::Done(0))),
             Control::ConnectionClose(close) => return Ok(Some(closed(format!("{close:?}")))),
             other => return malformed(other),
         }
@@ -225,13 +232,18 @@ impl Codec for Amqp010 {
                 };
                 session.complete_all(output);
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker, .. } => {
                 self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
                 self.subscribe(consumer, queue, (prefetch, acknowledges), output);
             }
             Command::Commit => self.ask(PUBLISHING, &tx::Commit, output),
             Command::Rollback => self.ask(PUBLISHING, &tx::Rollback, output),
             Command::RoundTrip => self.ask(PUBLISHING, &execution::Sync, output),
+            Command::Close => {
+                let close =
+                    connection::Close { reply_code: Some(connection::CloseCode::NORMAL), reply_text: None };
+                put_control(output, 0, FRAME_MAX, &close);
+            }
             _ => return false,
         }
         true

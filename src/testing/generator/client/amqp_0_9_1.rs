@@ -1,8 +1,11 @@
 //! An AMQP 0-9-1 client. Unless it is a worker, it consumes on a channel of its own.
 
-use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{
+    Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER, Properties, SELECTOR,
+};
 use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Outcome};
+use crate::oracle::content;
 use crate::plan::{Profile, Publishing, Queue, Start, User};
 use crate::report::{Checked, violation};
 use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
@@ -49,17 +52,20 @@ fn declare(queue: &Queue, output: &mut Vec<u8>) {
             number => arguments.put_i64(name, number.as_i64().unwrap_or_default()),
         };
     }
-    let (queue, arguments) = (&*queue.name, arguments.as_table());
+    let (auto_delete, queue, arguments) = (queue.is_auto_delete, &*queue.name, arguments.as_table());
     encode_method(
         output,
         PUBLISHING,
-        &queue::Declare { queue, durable: true, arguments, ..Default::default() },
+        &queue::Declare { queue, durable: true, auto_delete, arguments, ..Default::default() },
     );
 }
 
 fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8], output: &mut Vec<u8>) {
     let (mut headers, mut properties, key) = (TableWriter::new(), Vec::new(), message.key.to_string());
     headers.put_str(KEY_HEADER, &key).put_str(ID_HEADER, &key);
+    if message.padding > 0 {
+        headers.put_str(PADDING_HEADER, &content::padding(message.padding));
+    }
     if message.delay > 0 {
         headers.put_i64(message.delay_header(), message.delay.cast_signed());
     }
@@ -68,6 +74,7 @@ fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8]
     BasicProperties {
         headers,
         delivery_mode,
+        priority: (message.priority > 0).then_some(message.priority),
         expiration: expiration.as_deref().map(str::as_bytes),
         ..Default::default()
     }
@@ -80,6 +87,17 @@ fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8]
     frame::encode_header(output, PUBLISHING, BASIC_CLASS, body.len() as u64, &properties);
     body.chunks(FRAME_MAX as usize - FRAME_OVERHEAD)
         .for_each(|part| frame::encode_body(output, PUBLISHING, part));
+}
+
+fn read_details(properties: &BasicProperties<'_>, details: &mut Details) {
+    let headers = properties.headers.unwrap_or_default();
+    let text = |name| headers.get(name)?.as_str();
+    details.offset = headers.get(OFFSET).and_then(|it| it.as_integer()?.try_into().ok());
+    details.properties = Some(Properties {
+        key: text(KEY_HEADER).map(str::to_owned),
+        padding: text(PADDING_HEADER).map_or(0, str::len) as u64,
+        priority: properties.priority.unwrap_or(0),
+    });
 }
 
 fn consume(
@@ -149,7 +167,7 @@ impl Amqp091 {
     }
 
     fn begin_delivery(&mut self, consumer: usize, tag: u64, is_flagged: bool, key: &str) {
-        let (tag, details) = (tag.to_string(), Details { key: Some(key.to_owned()), offset: None });
+        let (tag, details) = (tag.to_string(), Details { key: Some(key.to_owned()), ..Details::default() });
         self.content =
             Some((Event::Delivered { consumer, tag, is_flagged, details, body: Vec::new() }, None));
     }
@@ -208,6 +226,7 @@ impl Amqp091 {
                     | Method::BasicConsumeOk(_)
                     | Method::BasicCancelOk(_)
                     | Method::BasicGetEmpty(_)
+                    | Method::ConnectionCloseOk(_)
                     | Method::TxCommitOk(_)
                     | Method::TxRollbackOk(_) => Event::Done(0),
                     Method::BasicAck(it) => self.confirm(it.delivery_tag, it.multiple, true)?,
@@ -251,6 +270,14 @@ impl Codec for Amqp091 {
                     encode_method(output, self.consuming, &basic::Reject { delivery_tag, requeue });
                 }
             }
+            Command::AcknowledgeAll(tag) => {
+                let delivery_tag = tag.parse().unwrap_or_default();
+                encode_method(output, self.consuming, &basic::Ack { delivery_tag, multiple: true });
+            }
+            Command::Close => {
+                encode_method(output, 0, &connection::Close { reply_code: 200, ..Default::default() })
+            }
+            Command::ReadRetained => return false,
             Command::Declare(queue) => declare(queue, output),
             Command::Count(queue) => {
                 let query = queue::Declare { queue, passive: true, ..Default::default() };
@@ -259,15 +286,11 @@ impl Codec for Amqp091 {
             Command::Purge(queue) => {
                 encode_method(output, CONSUMING, &queue::Purge { queue, no_wait: false })
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker, is_selective } => {
+                let mut arguments = TableWriter::new();
+                is_selective.then(|| arguments.put_str("x-apache-selector", SELECTOR));
                 self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
-                consume(
-                    (self.consuming, consumer),
-                    queue,
-                    (prefetch, acknowledges),
-                    &TableWriter::new(),
-                    output,
-                );
+                consume((self.consuming, consumer), queue, (prefetch, acknowledges), &arguments, output);
             }
             Command::Get { consumer, queue, acknowledges } => {
                 self.polling = consumer;
@@ -303,10 +326,9 @@ impl Codec for Amqp091 {
                 )?);
             }
             (Payload::Header { body_size, properties, .. }, Some((event, size @ None))) => {
-                let headers =
-                    BasicProperties::decode(properties).or_else(malformed)?.headers.unwrap_or_default();
-                if let Event::Delivered { details: Details { offset, .. }, .. } = event {
-                    *offset = headers.get(OFFSET).and_then(|it| it.as_integer()?.try_into().ok());
+                let properties = BasicProperties::decode(properties).or_else(malformed)?;
+                if let Event::Delivered { details, .. } = event {
+                    read_details(&properties, details);
                 }
                 *size = Some(body_size);
             }

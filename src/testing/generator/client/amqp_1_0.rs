@@ -1,8 +1,9 @@
 //! An AMQP 1.0 client, with one sender for each address. It has no transactions.
 
-use super::protocol::{Codec, Command, Event, ID_HEADER};
+use super::protocol::{Codec, Command, Event, ID_HEADER, PADDING_HEADER};
 use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Outcome};
+use crate::oracle::content;
 use crate::plan::{Profile, Publishing, User};
 use crate::report::{Checked, violation};
 use fairlead_amqp_1_0::codec::frame::{self, AMQP, AMQP_HEADER, Frame, SASL, SASL_HEADER};
@@ -29,6 +30,10 @@ pub struct Amqp10 {
     /// The numbers of messages by their delivery ids.
     unconfirmed: BTreeMap<u32, usize>,
     next_id: u32,
+    /// The number of links that it has attached.
+    links: usize,
+    /// The link that it attaches only for the answer.
+    probe: Option<Handle>,
 }
 
 fn malformed<T>(what: impl Debug) -> Checked<T> {
@@ -38,7 +43,13 @@ fn malformed<T>(what: impl Debug) -> Checked<T> {
 fn encode(message: &Message, body: &[u8]) -> Vec<u8> {
     Writer::collect(|writer| {
         let ttl = message.time_to_live.map(|time| time as u32);
-        writer.composite(&Header { durable: Some(message.is_persistent), ttl, ..Header::default() });
+        let priority = (message.priority > 0).then_some(message.priority);
+        writer.composite(&Header {
+            durable: Some(message.is_persistent),
+            ttl,
+            priority,
+            ..Header::default()
+        });
         if message.delay > 0 {
             writer.descriptor(descriptor::MESSAGE_ANNOTATIONS);
             writer.map(|map| {
@@ -48,6 +59,10 @@ fn encode(message: &Message, body: &[u8]) -> Vec<u8> {
         }
         writer.descriptor(descriptor::APPLICATION_PROPERTIES);
         writer.map(|map| {
+            if message.padding > 0 {
+                map.string(PADDING_HEADER);
+                map.string(&content::padding(message.padding));
+            }
             for name in [KEY_HEADER, ID_HEADER] {
                 map.string(name);
                 map.string(&message.key.to_string());
@@ -70,11 +85,21 @@ fn is_flagged(message: &[u8]) -> Checked<bool> {
 impl Amqp10 {
     pub fn new(profile: Profile) -> Amqp10 {
         let (senders, receivers, unconfirmed) = Default::default();
-        Amqp10 { profile, session: Session::default(), senders, receivers, unconfirmed, next_id: 0 }
+        Amqp10 {
+            profile,
+            session: Session::default(),
+            senders,
+            receivers,
+            unconfirmed,
+            next_id: 0,
+            links: 0,
+            probe: None,
+        }
     }
 
     fn attach(&mut self, role: bool, address: &str, is_settled: bool, output: &mut Vec<u8>) -> Handle {
-        let name = (self.senders.len() + self.receivers.len()).to_string();
+        self.links += 1;
+        let name = self.links.to_string();
         let source =
             Source { address: (role == role::RECEIVER).then_some(address), ..Source::default() }.to_bytes();
         let target =
@@ -122,6 +147,11 @@ impl Amqp10 {
 
     fn on_event(&mut self, event: client::Event<'_>, output: &mut Vec<u8>) -> Checked<Option<Event>> {
         Ok(match event {
+            client::Event::Attached(handle, _) if self.probe == Some(handle) => {
+                self.probe = None;
+                self.session.detach(handle, output);
+                Some(Event::Done(0))
+            }
             client::Event::Attached(handle, _) => self.receivers.get(&handle.0).map(|(_, credit)| {
                 self.session.grant(handle, *credit, false, output);
                 Event::Done(0)
@@ -200,6 +230,10 @@ impl Codec for Amqp10 {
                 let handle = self.attach(role::RECEIVER, &address_of("", queue), !acknowledges, output);
                 let credit = if prefetch == 0 || !acknowledges { PLENTY } else { prefetch.into() };
                 self.receivers.insert(handle.0, (consumer, credit));
+            }
+            Command::RoundTrip => {
+                let handle = self.attach(role::SENDER, &address_of("amq.direct", "key"), true, output);
+                self.probe = Some(handle);
             }
             _ => return false,
         }

@@ -1,12 +1,13 @@
 //! A client, which works through its tasks and tells the model what it does and sees.
 //!
 //! - `protocol`: commands and events. `amqp_0_9_1`, `amqp_0_10`, `amqp_1_0`, `mqtt` and `stomp` turn them into bytes.
-//! - `session`: the state of one connection.
+//! - `session`: the state of one connection. `deliveries`: what it does with them.
 //! - `socket`: its bytes.
 
 mod amqp_0_10;
 mod amqp_0_9_1;
 mod amqp_1_0;
+mod deliveries;
 mod mqtt;
 mod protocol;
 mod session;
@@ -14,6 +15,8 @@ mod socket;
 mod stomp;
 
 pub use mqtt::SessionState;
+pub use protocol::{ID_HEADER, PADDING_HEADER, Properties};
+pub use session::next_address;
 pub use socket::Socket;
 
 use crate::model::Model;
@@ -34,10 +37,12 @@ pub enum Task {
         queue: usize,
         prefetch: u16,
         settling: Settling,
+        is_selective: bool,
     },
     Read {
         queue: usize,
         start: Start,
+        settling: Settling,
     },
     Poll {
         queue: usize,
@@ -49,6 +54,10 @@ pub enum Task {
         consumer: usize,
     },
     Cancel,
+    /// Settles the deliveries that it holds.
+    Settle(Settling),
+    ReadRetained,
+    Close,
     Commit,
     Rollback,
     RoundTrip,
@@ -97,9 +106,22 @@ impl Client {
         self.session.as_ref()?.count
     }
 
+    /// The answer to [`Task::ReadRetained`].
+    pub fn retained(&self) -> Vec<usize> {
+        self.session.as_ref().map_or_default(|session| session.retained.clone())
+    }
+
+    /// Leaves its connection to a stalled client, which it returns, and connects to this node.
+    pub fn roam(&mut self, node: usize) -> Client {
+        let old = Client { session: self.session.take(), is_stalled: true, ..Client::new(self.profile) };
+        (self.profile.node, self.is_stalled) = (node, false);
+        self.tasks.push_front(Task::RoundTrip);
+        old
+    }
+
     /// Judges what the broker has sent since the client stalled, if it has lost its permissions. It must then leave.
     pub fn check_unread(&mut self, model: &Model) -> Checked {
-        let is_judged = self.is_stalled && model.is_revoked(self.profile.user);
+        let is_judged = self.is_stalled && model.first_forbidden(self.profile).is_some();
         self.session.as_mut().filter(|_| is_judged).map_or(Ok(()), |session| session.check_unread(model))
     }
 
@@ -123,6 +145,7 @@ impl Client {
             .get_or_insert_with(|| Session::new(self.profile, site.connect(self.profile.node, port), model));
         let has_moved = session.run(&mut self.tasks, model)?;
         if session.has_ended() {
+            session.check_end(model);
             self.leave(model);
         }
         Ok(has_moved)

@@ -1,6 +1,6 @@
-//! An MQTT 5 client. It consumes only from its stored session, and finishes exchanges with QoS 2 after a reconnect.
+//! An MQTT client. It consumes only from its stored session, and finishes exchanges with QoS 2 after a reconnect.
 
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER};
 use crate::bug::Bug;
 use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Model, Outcome};
@@ -20,6 +20,8 @@ const PUBREL: u8 = 0x62;
 const PUBCOMP: u8 = 0x70;
 const SUBSCRIBE: u8 = 0x82;
 const SUBACK: u8 = 0x90;
+const UNSUBSCRIBE: u8 = 0xA2;
+const UNSUBACK: u8 = 0xB0;
 const PINGREQ: u8 = 0xC0;
 const PINGRESP: u8 = 0xD0;
 const DISCONNECT: u8 = 0xE0;
@@ -122,9 +124,23 @@ impl Mqtt {
         });
         let (id, has_session) = (
             id.map_or_else(|| connection.to_string(), str::to_owned),
-            session.is_some_and(|it| it.is_declared),
+            session.is_some_and(|it| it.is_declared && !it.may_be_gone),
         );
         Mqtt { profile, id, has_session, will, state }
+    }
+
+    fn put_properties(&self, properties: &[u8], output: &mut Vec<u8>) {
+        if !self.profile.is_mqtt_3 {
+            put_counted(&[properties], output);
+        }
+    }
+
+    /// Writes a packet with one filter, and an identifier that no publish has.
+    fn write_filter(&self, first: u8, pattern: &str, options: &[u8], output: &mut Vec<u8>) {
+        let mut packet = vec![0xFF, 0xFF];
+        self.put_properties(&[], &mut packet);
+        put_text(&topic(pattern), &mut packet);
+        write(first, &[&packet, options], output);
     }
 
     fn publish(&mut self, number: usize, message: &Message, key: &str, body: &[u8], output: &mut Vec<u8>) {
@@ -145,11 +161,16 @@ impl Mqtt {
             put_text(name, &mut properties);
             put_text(&value.to_string(), &mut properties);
         }
+        if message.padding > 0 {
+            properties.push(USER_PROPERTY);
+            put_text(PADDING_HEADER, &mut properties);
+            put_text(&content::padding(message.padding), &mut properties);
+        }
         if let Some(time) = message.time_to_live {
             properties.push(MESSAGE_EXPIRY);
             properties.extend((time.div_ceil(1_000) as u32).to_be_bytes());
         }
-        put_counted(&[&properties], &mut head);
+        self.put_properties(&properties, &mut head);
         write(PUBLISH | qos | if message.is_retained { RETAIN } else { 0 }, &[&head, body], output);
         if qos != 0 {
             let repetition =
@@ -171,6 +192,13 @@ impl Mqtt {
         let (length, mut rest) = packet.split_first_chunk()?;
         let topic = rest.split_off(..usize::from(u16::from_be_bytes(*length)))?;
         str::from_utf8(topic).ok().filter(|topic| !topic.is_empty() && !topic.contains(['+', '#']))?;
+        let is_mqtt_3 = self.profile.is_mqtt_3;
+        let body = |rest: &[u8]| Some(if is_mqtt_3 { rest } else { split_counted(rest)?.1 }.to_vec());
+        // Without a stored session, it subscribes only for the retained messages, and with QoS 0.
+        if self.profile.session.is_none() {
+            events.extend((flags == RETAIN).then_some(Event::Retained(body(rest)?)));
+            return (flags & !RETAIN == 0).then_some(());
+        }
         let mut id = || Some(u16::from_be_bytes(rest.split_off(..2)?.try_into().ok()?));
         let (tag, is_flagged) = match flags & !DUP {
             // A message with QoS 0 cannot be flagged.
@@ -191,7 +219,7 @@ impl Mqtt {
             tag,
             is_flagged,
             details: Default::default(),
-            body: split_counted(rest)?.1.to_vec(),
+            body: body(rest)?,
         });
         Some(())
     }
@@ -240,8 +268,8 @@ impl Mqtt {
                 self.state.borrow().sent.values().for_each(|(_, packet)| output.extend(packet));
                 Event::Opened
             }
-            (SUBACK, [.., 1 | 2]) => Event::Done(0),
-            (CONNACK, [_, reason @ FAILURE..=u8::MAX, ..])
+            (SUBACK, [.., 0..=2]) | (UNSUBACK, _) => Event::Done(0),
+            (CONNACK, [_, reason, ..])
             | (SUBACK, [.., reason @ FAILURE..=u8::MAX])
             | (DISCONNECT, [reason, ..]) => {
                 Event::Closed { code: None, text: format!("reason code {reason:#x}") }
@@ -268,12 +296,12 @@ impl Codec for Mqtt {
             WITH_LOGIN | if is_clean { CLEAN_START } else { 0 } | self.will.as_ref().map_or(0, |_| will);
         let mut packet = Vec::new();
         put_text("MQTT", &mut packet);
-        packet.extend([5, flags]);
+        packet.extend([if self.profile.is_mqtt_3 { 4 } else { 5 }, flags]);
         packet.extend(keep_alive.to_be_bytes());
-        put_counted(&[expiry], &mut packet);
+        self.put_properties(expiry, &mut packet);
         put_text(&self.id, &mut packet);
         if let Some((topic, body)) = &self.will {
-            put_counted(&[], &mut packet);
+            self.put_properties(&[], &mut packet);
             put_text(topic, &mut packet);
             put_text(body, &mut packet);
         }
@@ -295,11 +323,13 @@ impl Codec for Mqtt {
                 output.extend(answer(PUBACK, tag.parse().unwrap_or_default()));
             }
             Command::Declare(queue) => {
-                let mut filter = Vec::new();
-                put_text(&topic(queue.pattern.as_deref().unwrap_or_default()), &mut filter);
-                // An identifier that no publish has, no properties, and the QoS.
-                write(SUBSCRIBE, &[&[0xFF, 0xFF, 0], &filter, &[1 + u8::from(queue.has_qos_2)]], output);
+                let (pattern, qos) =
+                    (queue.pattern.as_deref().unwrap_or_default(), 1 + u8::from(queue.has_qos_2));
+                self.write_filter(SUBSCRIBE, pattern, &[qos], output);
             }
+            Command::ReadRetained => self.write_filter(SUBSCRIBE, "#", &[0], output),
+            Command::RoundTrip => self.write_filter(UNSUBSCRIBE, "unused", &[], output),
+            Command::Close => write(DISCONNECT, &[], output),
             _ => return false,
         }
         true

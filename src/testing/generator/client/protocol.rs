@@ -5,6 +5,9 @@ use crate::plan::{Queue, Start};
 use crate::report::Checked;
 
 pub const HEARTBEAT_SECONDS: u16 = 10;
+pub const PADDING_HEADER: &str = "padding";
+/// It selects the messages whose keys end in 0.
+pub const SELECTOR: &str = "key LIKE '%0'";
 pub const ID_HEADER: &str = "x-deduplication-header";
 
 /// All commands from `Declare` on are answered with [`Event::Done`].
@@ -21,6 +24,8 @@ pub enum Command<'a> {
         tag: &'a str,
         outcome: Outcome,
     },
+    /// Acknowledges all deliveries up to this one.
+    AcknowledgeAll(&'a str),
     Declare(&'a Queue),
     /// Asks for the number of ready messages.
     Count(&'a str),
@@ -32,6 +37,7 @@ pub enum Command<'a> {
         acknowledges: bool,
         /// Whether the connection consumes on the channel that publishes.
         is_worker: bool,
+        is_selective: bool,
     },
     /// Its message follows the answer.
     Get {
@@ -51,11 +57,26 @@ pub enum Command<'a> {
     /// Does nothing, on the channel that publishes.
     RoundTrip,
     OpenChannels(u16),
+    /// Subscribes to all topics.
+    ReadRetained,
+    /// In MQTT, the end of the stream is the answer.
+    Close,
 }
 
-/// What only the client of AMQP 0-9-1 reports of a delivery.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Properties {
+    /// The value of the header with the key.
+    pub key: Option<String>,
+    /// The length of the padding.
+    pub padding: u64,
+    pub priority: u8,
+}
+
+/// What only some clients report of a delivery.
 #[derive(Debug, Default)]
 pub struct Details {
+    pub properties: Option<Properties>,
+    /// The routing key.
     pub key: Option<String>,
     /// The position in a stream.
     pub offset: Option<u64>,
@@ -79,6 +100,8 @@ pub enum Event {
         details: Details,
         body: Vec<u8>,
     },
+    /// The body of a retained message.
+    Retained(Vec<u8>),
     Cancelled {
         consumer: usize,
     },

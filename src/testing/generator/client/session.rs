@@ -4,48 +4,50 @@ use super::amqp_0_9_1::Amqp091;
 use super::amqp_0_10::Amqp010;
 use super::amqp_1_0::Amqp10;
 use super::mqtt::Mqtt;
-use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
 use super::stomp::Stomp;
 use super::{Socket, Task};
 use crate::bug::Bug;
-use crate::model::{Address, Consumer, Delivery, Job, Model, Outcome, Reader, Status, status_topic};
+use crate::model::{Address, Consumer, Job, Model, Reader, Status, status_topic};
 use crate::oracle::order::Order;
-use crate::oracle::{access, content, fate, streams};
+use crate::oracle::{access, content, fate, service};
 use crate::os;
-use crate::plan::{Batch, Profile, Protocol, Publishing, Settling};
+use crate::plan::{Batch, Profile, Protocol, Publishing, Settling, User};
 use crate::report::{Checked, note, reach, violation};
 use std::collections::VecDeque;
 
 /// The client encodes further messages while it has fewer bytes to write.
 const OUTPUT_BYTES: usize = 64 << 10;
-/// The most jobs of a worker between two commits or round trips.
-const JOBS_AT_ONCE: usize = 5;
-
 struct Request {
     task: Task,
     /// The messages whose fate the answer decides.
     messages: Vec<usize>,
-    /// Whether the user had lost its permissions when the request was sent.
-    was_revoked: bool,
+    /// Whether the user lacked the permission when the request was sent.
+    is_forbidden: bool,
+    /// The position of a purge among the removals of its queue.
+    purge: Option<usize>,
 }
 
 pub struct Session {
     pub connection: usize,
     pub count: Option<u32>,
-    profile: Profile,
-    socket: Socket,
-    codec: Box<dyn Codec>,
+    pub retained: Vec<usize>,
+    pub(super) profile: Profile,
+    pub(super) socket: Socket,
+    pub(super) codec: Box<dyn Codec>,
     is_open: bool,
-    is_closed: bool,
+    pub(super) is_closed: bool,
     request: Option<Request>,
     unconfirmed: usize,
     /// The messages without confirms since the last round trip.
     unanswered: Vec<usize>,
     next_heartbeat: u64,
     last_publish: u64,
-    order: Order,
+    pub(super) order: Order,
     /// The deliveries that wait for its worker, with their tags.
-    jobs: VecDeque<(Job, String)>,
+    pub(super) jobs: VecDeque<(Job, String)>,
+    /// The same for its other consumers.
+    pub(super) held: VecDeque<(Job, String)>,
 }
 
 impl Session {
@@ -69,6 +71,7 @@ impl Session {
         Session {
             connection,
             count: None,
+            retained: Vec::new(),
             profile,
             socket,
             codec,
@@ -81,6 +84,7 @@ impl Session {
             last_publish: 0,
             order: Order::default(),
             jobs: VecDeque::new(),
+            held: VecDeque::new(),
         }
     }
 
@@ -98,6 +102,23 @@ impl Session {
 
     pub fn has_ended(&self) -> bool {
         self.is_closed || self.socket.has_ended
+    }
+
+    /// Judges the end of a connection that its client has not left.
+    pub fn check_end(&self, model: &mut Model) {
+        let connection = &mut model.connections[self.connection];
+        if let Some(will) =
+            connection.will.filter(|_| connection.has_said_goodbye && !connection.is_doubtful())
+        {
+            if self.profile.user == User::Administrator
+                && model.is_undisturbed()
+                && !service::may_be_short(model)
+            {
+                model.messages[will].status = Status::Void("its client has disconnected normally");
+            }
+        } else if self.request.is_none() && !connection.has_said_goodbye {
+            service::check_end(model, self.connection);
+        }
     }
 
     /// Returns whether any bytes have moved, other than its own heartbeats.
@@ -123,7 +144,8 @@ impl Session {
             }
             has_moved = true;
         }
-        if self.profile.has_heartbeats && self.is_open && self.next_heartbeat <= os::now() {
+        let is_leaving = model.connections[self.connection].has_said_goodbye;
+        if self.profile.has_heartbeats && self.is_open && !is_leaving && self.next_heartbeat <= os::now() {
             self.next_heartbeat = os::now() + u64::from(HEARTBEAT_SECONDS) * 500;
             self.codec.send(Command::Heartbeat, &mut self.socket.output);
             self.socket.write();
@@ -136,7 +158,7 @@ impl Session {
         self.socket.read();
         self.decode()?.iter().try_for_each(|event| match event {
             Event::Delivered { body, .. } => {
-                access::check_delivery(model, self.profile.user, content::identify(model, body)?)
+                access::check_delivery(model, self.profile, content::identify(model, body)?)
             }
             _ => Ok(()),
         })
@@ -176,40 +198,23 @@ impl Session {
             .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
     }
 
-    /// Publishes the results of some jobs, and acknowledges each job at once.
-    fn work(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) {
-        let Consumer { queue, settling, .. } = model.connections[self.connection].consumers[0];
-        let results = if let Settling::Work { results } = settling { results } else { Some(queue) };
-        let address = results.map_or(Address::MissingExchange, Address::Queue);
-        let is_declared =
-            results.is_none_or(|queue| model.queues[queue].is_declared && model.source(queue) == queue);
-        if is_declared && !self.codec.can_publish(model.route(&address), &mut self.socket.output) {
-            return;
-        }
-        // Libraries for AMQP 1.0 send their transfers before their dispositions.
-        let settles_first = settling == Settling::Continue && self.profile.protocol != Protocol::Amqp10;
-        for _ in 0..if self.profile.protocol == Protocol::Amqp10 { 1 } else { JOBS_AT_ONCE } {
-            let Some((job, tag)) = self.jobs.pop_front() else { break };
-            let mut settle = Some(Command::Settle { tag: &tag, outcome: Outcome::Consumed });
-            settle.take_if(|_| settles_first).map(|it| self.codec.send(it, &mut self.socket.output));
-            if is_declared && model.messages[job.message].job.is_none() {
-                let result =
-                    model.publish(self.connection, &Batch::result(results), address.clone(), os::now());
-                model.messages[result].job = Some(job.message);
-                match settling {
-                    Settling::Continue => model.messages[result].key = model.messages[job.message].key,
-                    _ => model.jobs.push(Job { result, ..job }),
-                }
-                self.send_message(result, model);
-            }
-            settle.map(|it| self.codec.send(it, &mut self.socket.output));
-            model.settle(job, Outcome::Consumed);
-        }
-        let transacts = self.profile.publishing == Publishing::Transactions;
-        self.begin(if transacts { Task::Commit } else { Task::RoundTrip }, tasks, model);
+    /// Whether the broker must refuse a task.
+    fn is_forbidden(&self, task: &Task, model: &Model) -> bool {
+        let queue = match *task {
+            Task::Consume { queue, .. }
+            | Task::Read { queue, .. }
+            | Task::Poll { queue, .. }
+            | Task::Purge(queue) => queue,
+            Task::Get { consumer } => model.connections[self.connection].consumers[consumer].queue,
+            _ => return false,
+        };
+        model.forbids_taking(self.profile.user, queue)
     }
 
-    fn begin(&mut self, task: Task, tasks: &mut VecDeque<Task>, model: &mut Model) {
+    pub(super) fn begin(&mut self, task: Task, tasks: &mut VecDeque<Task>, model: &mut Model) {
+        let (is_forbidden, mut purge) = (self.is_forbidden(&task, model), None);
+        let consumer =
+            |queue, settling, reader| Consumer { is_forbidden, ..Consumer::new(queue, settling, reader) };
         let consumers = &mut model.connections[self.connection].consumers;
         let messages = match task {
             Task::Publish(batch) => return self.publish(batch, tasks, model),
@@ -221,7 +226,7 @@ impl Session {
             }
             Task::RoundTrip => std::mem::take(&mut self.unanswered),
             Task::Purge(queue) => {
-                model.begin_purge(queue);
+                purge = (!is_forbidden).then(|| model.begin_purge(queue, None, os::now()));
                 model.ready(queue)
             }
             // An MQTT client already has its only consumer, which can only acknowledge.
@@ -231,13 +236,17 @@ impl Session {
                     .filter(|_| settling == Settling::Never)
                     .for_each(|it| it.settling = settling);
             }
-            Task::Consume { queue, settling, .. } => {
-                consumers.push(Consumer::new(queue, settling, None));
+            Task::Consume { queue, settling, is_selective, .. } => {
+                let has_selectors = matches!(self.profile.protocol, Protocol::Amqp091 | Protocol::Stomp);
+                consumers.push(Consumer {
+                    is_selective: is_selective && has_selectors,
+                    ..consumer(queue, settling, None)
+                });
                 Vec::new()
             }
             Task::Poll { queue, count, settling } => {
                 (0..count).for_each(|_| tasks.push_front(Task::Get { consumer: consumers.len() }));
-                return consumers.push(Consumer::new(queue, settling, None));
+                return consumers.push(consumer(queue, settling, None));
             }
             Task::Cancel => {
                 let newest = consumers.last_mut().filter(|it| it.is_active);
@@ -247,21 +256,32 @@ impl Session {
                 newest.is_active = false;
                 Vec::new()
             }
-            Task::Read { queue, start } => {
-                let reader = Some(Reader { start, next: None, count: 0 });
-                consumers.push(Consumer::new(queue, Settling::Acknowledge, reader));
+            Task::Read { queue, start, settling } => {
+                consumers.push(consumer(
+                    queue,
+                    settling,
+                    Some(Reader { start, next: None, count: 0, is_held: false }),
+                ));
                 Vec::new()
             }
+            Task::Settle(settling) => return self.settle_held(settling, model),
             Task::OpenChannels(count) => {
                 model.connections[self.connection].leaked_channels += u64::from(count);
                 Vec::new()
             }
-            Task::Declare(_) | Task::Count(_) | Task::Get { .. } => Vec::new(),
+            Task::Declare(_) | Task::Count(_) | Task::Get { .. } | Task::ReadRetained | Task::Close => {
+                Vec::new()
+            }
         };
         let command = command(&task, model, self.connection);
         if self.codec.send(command, &mut self.socket.output) {
             note(format_args!("connection {} asks {task:?}", self.connection));
-            self.request = Some(Request { task, messages, was_revoked: model.is_revoked(self.profile.user) });
+            if matches!(task, Task::Close) {
+                let connection = &mut model.connections[self.connection];
+                connection.has_said_goodbye = true;
+                connection.consumers.iter_mut().for_each(|it| it.is_active = false);
+            }
+            self.request = Some(Request { task, messages, is_forbidden, purge });
         }
     }
 
@@ -282,7 +302,7 @@ impl Session {
         tasks.push_front(Task::Publish(batch));
     }
 
-    fn send_message(&mut self, number: usize, model: &mut Model) {
+    pub(super) fn send_message(&mut self, number: usize, model: &mut Model) {
         let message = &model.messages[number];
         let (route, body) = (model.route(&message.address), &content::body(number, message.size));
         self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
@@ -294,7 +314,7 @@ impl Session {
     }
 
     fn on_event(&mut self, event: Event, model: &mut Model) -> Checked {
-        if !matches!(event, Event::Delivered { .. } | Event::Returned(_)) {
+        if !matches!(event, Event::Delivered { .. } | Event::Returned(_) | Event::Retained(_)) {
             note(format_args!("connection {} hears {event:?}", self.connection));
         }
         match event {
@@ -305,9 +325,14 @@ impl Session {
                 self.unconfirmed -=
                     numbers.iter().filter(|it| model.messages[**it].connection == self.connection).count();
                 reach(format!("confirm: {is_accepted}"));
+                numbers
+                    .first()
+                    .filter(|_| !is_accepted)
+                    .into_iter()
+                    .for_each(|it| service::check_nack(model, *it));
                 for number in numbers {
                     let status = if is_accepted { Status::Confirmed } else { after_nack(model, number) };
-                    set_status(model, &[number], status);
+                    model.set_status(&[number], status);
                 }
             }
             Event::Returned(body) => {
@@ -316,15 +341,11 @@ impl Session {
                 fate::check_return(model, number);
                 model.messages[number].status = Status::RETURNED;
             }
-            Event::Delivered { consumer, tag, is_flagged, details: Details { offset, key }, body } => {
+            Event::Delivered { consumer, tag, is_flagged, details, body } => {
                 let number = content::identify(model, &body)?;
-                self.on_delivery(consumer, &tag, is_flagged, number, model)?;
-                key.iter()
-                    .for_each(|key| content::check_key(model, number, (self.connection, consumer), key));
-                offset
-                    .into_iter()
-                    .for_each(|it| streams::check_read(model, (self.connection, consumer), it, number));
+                return self.on_delivery((consumer, tag), (number, is_flagged), details, model);
             }
+            Event::Retained(body) => self.retained.push(content::identify(model, &body)?),
             Event::Cancelled { consumer } => {
                 let Consumer { queue, is_active, .. } =
                     &mut model.connections[self.connection].consumers[consumer];
@@ -334,24 +355,31 @@ impl Session {
             }
             Event::Blocked(is_blocked) => model.connections[self.connection].is_blocked = is_blocked,
             Event::Closed { code, text } => {
-                return access::check_refusal(model, self.profile.user, code, &text);
+                let is_forbidden = self.request.as_ref().is_some_and(|it| it.is_forbidden);
+                return access::check_refusal(model, (self.profile.user, is_forbidden), code, &text);
             }
         }
         Ok(())
     }
 
     fn on_answer(&mut self, count: u32, model: &mut Model) -> Checked {
-        let Some(Request { task, messages, was_revoked }) = self.request.take() else {
+        let Some(Request { task, messages, is_forbidden, purge }) = self.request.take() else {
             return violation(
                 "content: an answer to no request",
                 format_args!("connection {}", self.connection),
             );
         };
-        access::check_success(&task, was_revoked)?;
+        access::check_success(&task, is_forbidden)?;
         match task {
             Task::Declare(queue) => model.queues[queue].is_declared = true,
             Task::Count(_) => self.count = Some(count),
-            Task::Purge(queue) => model.end_purge(queue, &messages),
+            Task::Purge(queue) => {
+                purge.into_iter().for_each(|it| model.end_purge((queue, it), os::now(), &messages))
+            }
+            Task::Close => {
+                model.connections[self.connection].spare();
+                self.is_closed = true;
+            }
             Task::Consume { .. } | Task::Read { .. } => {
                 model.connections[self.connection]
                     .consumers
@@ -359,59 +387,16 @@ impl Session {
                     .into_iter()
                     .for_each(|it| it.is_active = true);
             }
-            Task::Commit => set_status(model, &messages, Status::Confirmed),
-            Task::Rollback => set_status(model, &messages, Status::Void("it was rolled back")),
-            Task::RoundTrip => set_status(model, &messages, Status::Unopposed),
+            Task::Commit => model.set_status(&messages, Status::Confirmed),
+            Task::Rollback => model.set_status(&messages, Status::Void("it was rolled back")),
+            Task::RoundTrip => model.set_status(&messages, Status::Unopposed),
             Task::Publish(_)
             | Task::Poll { .. }
             | Task::Get { .. }
             | Task::Cancel
+            | Task::Settle(_)
+            | Task::ReadRetained
             | Task::OpenChannels(_) => {}
-        }
-        Ok(())
-    }
-
-    fn on_delivery(
-        &mut self,
-        consumer: usize,
-        tag: &str,
-        is_flagged: bool,
-        number: usize,
-        model: &mut Model,
-    ) -> Checked {
-        let connection = self.connection;
-        let consumer = model.connections[connection].consumers.get(consumer);
-        let is_routed = |it: &&Consumer| model.messages[number].entry(model.source(it.queue)).is_some();
-        let Some(&Consumer { queue, settling, .. }) = consumer.filter(is_routed) else {
-            return violation("fate: a message reaches the wrong consumer", format_args!("message {number}"));
-        };
-        let is_settled = settling == Settling::Automatic || tag.is_empty();
-        let outcome = match settling {
-            _ if is_settled => Outcome::Consumed,
-            _ if self.is_closed => Outcome::Held,
-            Settling::Never | Settling::Work { .. } | Settling::Continue => Outcome::Held,
-            Settling::RequeueOnce if !is_flagged => Outcome::Requeued,
-            Settling::Reject => Outcome::Rejected,
-            _ => Outcome::Consumed,
-        };
-        note(format_args!(
-            "connection {connection} gets message {number} from queue {queue}, flagged {is_flagged}: {outcome:?}"
-        ));
-        if !is_settled && outcome != Outcome::Held && !Bug::AcksForgotten.is_planted() {
-            self.codec.send(Command::Settle { tag, outcome }, &mut self.socket.output);
-        }
-        let (at, source) = (os::now(), model.source(queue));
-        access::check_delivery(model, self.profile.user, number)?;
-        fate::check_delivery(model, number, queue, at);
-        if !is_flagged {
-            self.order.check(model, number, queue);
-        }
-        let delivery = Delivery { connection, at, is_flagged, queue, outcome };
-        if let Some(entry) = model.messages[number].entry_mut(source) {
-            let job =
-                Job { message: number, queue: source, delivery: entry.deliveries.len(), result: number };
-            self.jobs.extend(settling.is_worker().then(|| (job, tag.to_owned())));
-            entry.deliveries.push(delivery);
         }
         Ok(())
     }
@@ -425,22 +410,25 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
         Task::Declare(queue) => Command::Declare(&model.queues[queue].queue),
         Task::Count(queue) => Command::Count(name(queue)),
         Task::Purge(queue) => Command::Purge(name(queue)),
-        Task::Consume { queue, prefetch, settling } => Command::Consume {
+        Task::Consume { queue, prefetch, settling, is_selective } => Command::Consume {
             consumer,
             queue: name(queue),
             prefetch,
             acknowledges: settling != Settling::Automatic,
             is_worker: settling.is_worker(),
+            is_selective,
         },
         Task::Get { consumer } => {
             let Consumer { queue, settling, .. } = model.connections[connection].consumers[consumer];
             Command::Get { consumer, queue: name(queue), acknowledges: settling != Settling::Automatic }
         }
         Task::Cancel => Command::Cancel(consumer),
-        Task::Read { queue, start } => Command::Read { consumer, queue: name(queue), start },
+        Task::Read { queue, start, .. } => Command::Read { consumer, queue: name(queue), start },
         Task::Commit => Command::Commit,
         Task::Rollback => Command::Rollback,
-        Task::RoundTrip | Task::Publish(_) | Task::Poll { .. } => Command::RoundTrip,
+        Task::RoundTrip | Task::Publish(_) | Task::Poll { .. } | Task::Settle(_) => Command::RoundTrip,
+        Task::ReadRetained => Command::ReadRetained,
+        Task::Close => Command::Close,
         Task::OpenChannels(count) => Command::OpenChannels(count),
     }
 }
@@ -454,7 +442,7 @@ fn status(profile: Profile) -> Option<(Batch, Address)> {
 }
 
 /// Where the next message of a batch goes. One for a queue whose declaration was refused is skipped.
-fn next_address(batch: &Batch, model: &Model) -> Option<Address> {
+pub fn next_address(batch: &Batch, model: &Model) -> Option<Address> {
     let left = batch.count.checked_sub(1)? as usize;
     match batch.topic.clone() {
         Some(key) if batch.is_held => Some(Address::Delayed(key)),
@@ -476,12 +464,5 @@ fn after_nack(model: &Model, number: usize) -> Status {
             Status::NACKED
         }
         _ => Status::Unknown,
-    }
-}
-
-fn set_status(model: &mut Model, numbers: &[usize], status: Status) {
-    for number in numbers {
-        model.messages[*number].accept(status);
-        model.messages[*number].confirmed_at = (status == Status::Confirmed).then(os::now);
     }
 }

@@ -1,8 +1,11 @@
 //! A STOMP 1.2 client. Receipts are its confirms.
 
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER};
+use super::protocol::{
+    Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER, Properties, SELECTOR,
+};
 use crate::draw::settings::KEY_HEADER;
 use crate::model::Outcome;
+use crate::oracle::content;
 use crate::plan::{Profile, Publishing, User};
 use crate::report::{Checked, violation};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -51,7 +54,14 @@ fn event(head: &str, body: &[u8]) -> Option<Event> {
             consumer: header(head, "subscription")?.parse().ok()?,
             tag: header(head, "ack").unwrap_or_default().to_owned(),
             is_flagged: header(head, "redelivered")?.parse().ok()?,
-            details: Default::default(),
+            details: Details {
+                properties: Some(Properties {
+                    key: header(head, KEY_HEADER).map(str::to_owned),
+                    padding: header(head, PADDING_HEADER).map_or(0, str::len) as u64,
+                    priority: header(head, "priority").map_or(Ok(0), str::parse).ok()?,
+                }),
+                ..Details::default()
+            },
             body: body.to_vec(),
         },
         "ERROR" => Event::Closed { code: None, text: header(head, "message")?.to_owned() },
@@ -97,6 +107,12 @@ impl Codec for Stomp {
                         "{KEY_HEADER}:{key}\n{ID_HEADER}:{key}\npersistent:{persistent}\ncontent-length:{length}\n"
                     );
                 headers.extend(message.time_to_live.map(|time| format!("expiration:{time}\n")));
+                if message.padding > 0 {
+                    headers += &format!("{PADDING_HEADER}:{}\n", content::padding(message.padding));
+                }
+                if message.priority > 0 {
+                    headers += &format!("priority:{}\n", message.priority);
+                }
                 if message.delay > 0 {
                     headers += &format!("{}:{}\n", message.delay_header(), message.delay);
                 }
@@ -123,10 +139,11 @@ impl Codec for Stomp {
             Command::Settle { tag, outcome } => {
                 write("NACK", &format!("id:{tag}\nrequeue:{}\n", outcome == Outcome::Requeued), &[], output);
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker, is_selective } => {
                 self.is_worker = is_worker;
                 let mode = if acknowledges { "client-individual" } else { "auto" };
-                let headers = format!("id:{consumer}\nack:{mode}\nprefetch-count:{prefetch}\n{ANSWERED}");
+                let mut headers = format!("id:{consumer}\nack:{mode}\nprefetch-count:{prefetch}\n{ANSWERED}");
+                headers.extend(is_selective.then(|| format!("selector:{SELECTOR}\n")));
                 write("SUBSCRIBE", &(destination(("", queue)) + &headers), &[], output);
             }
             Command::Commit => self.end("COMMIT", output),
@@ -135,6 +152,7 @@ impl Codec for Stomp {
                 write("BEGIN", "transaction:empty\n", &[], output);
                 write("ABORT", &["transaction:empty\n", ANSWERED].concat(), &[], output);
             }
+            Command::Close => write("DISCONNECT", ANSWERED, &[], output),
             _ => return false,
         }
         true

@@ -2,9 +2,12 @@
 //! much more likely than in a plan that uses everything.
 //!
 //! - `topology`: the queues and the clients. `settings`: their arguments and policies.
-//! - `openings`, `steps`: what happens to them.
+//! - `openings`, `steps`: what happens to them. `clients`, `orders` and `faults` draw the single steps.
 
+mod clients;
+mod faults;
 mod openings;
+mod orders;
 pub mod settings;
 mod steps;
 mod topology;
@@ -36,14 +39,41 @@ enum Focus {
     Administration,
     DeadLetters,
     Deduplication,
+    Delays,
     Disk,
     Failover,
     /// The queue for dead letters refuses them, so they wait in their source.
     FullTarget,
+    /// Consumers settle their deliveries much later.
+    Holding,
     LocalQueues,
     Memory,
     Mqtt,
+    /// The queue for dead letters returns them after its time to live.
+    RetryLoop,
     Streams,
+}
+
+impl Focus {
+    const ALL: [Focus; 14] = {
+        use Focus::*;
+        [
+            Access,
+            Administration,
+            DeadLetters,
+            Deduplication,
+            Delays,
+            Disk,
+            Failover,
+            FullTarget,
+            Holding,
+            LocalQueues,
+            Memory,
+            Mqtt,
+            RetryLoop,
+            Streams,
+        ]
+    };
 }
 
 /// What the parts of a plan are drawn from.
@@ -63,31 +93,19 @@ impl Mix {
 pub fn plan(seed: u64) -> Plan {
     use Focus::*;
     let mut random = Random::new(seed);
-    let all = [
-        Access,
-        Administration,
-        DeadLetters,
-        Deduplication,
-        Disk,
-        Failover,
-        Failover,
-        FullTarget,
-        LocalQueues,
-        Memory,
-        Mqtt,
-        Streams,
-    ];
+    let all = [&Focus::ALL[..], &[Administration, Mqtt]].concat();
     // Dead letters meet all other areas.
     let mut focuses = vec![pick(&mut random, &all), pick(&mut random, &all), DeadLetters];
-    focuses.truncate(pick(&mut random, &[0, 1, 2, 2, 3]));
-    if focuses.contains(&FullTarget) || (focuses.contains(&LocalQueues) && random.one_in(2)) {
+    focuses.truncate(pick(&mut random, &[0, 1, 1, 2, 2, 2, 3]));
+    let has_any = |these: [Focus; 2]| these.iter().any(|it| focuses.contains(it));
+    if has_any([FullTarget, RetryLoop]) || (has_any([Access, LocalQueues]) && random.one_in(2)) {
         focuses.push(DeadLetters);
     }
     let mut mix = Mix { focuses, settings: Vec::new() };
     mix.settings = settings::enable(&mix, &mut random);
-    let is_often_cluster = [Access, Streams].iter().any(|it| mix.focuses.contains(it));
+    let is_often_cluster = [Access, Holding, Mqtt, Streams].iter().any(|it| mix.focuses.contains(it));
     let is_cluster = mix.focuses.contains(&LocalQueues)
-        || mix.has(Failover, if is_often_cluster { 2 } else { 6 }, &mut random);
+        || mix.has(Failover, if is_often_cluster { 3 } else { 8 }, &mut random);
     let nodes = if is_cluster { 3 } else { 1 };
     let latency = (nodes > 1 && random.one_in(2)).then_some(20);
     // These are the smallest limits that the manual supports, and filling larger ones would only take longer.
@@ -95,6 +113,10 @@ pub fn plan(seed: u64) -> Plan {
     let (queues, clients, steps) = Default::default();
     let mut plan = Plan { seed, nodes, memory_mib, volume_mib, latency, bug: None, queues, clients, steps };
     topology::draw(&mut plan, &mix, &mut random);
-    steps::draw(&mut plan, &mix, random);
+    let uses_default_exchange = random.one_in(3);
+    let mut plan = steps::draw(plan, mix, random);
+    if uses_default_exchange {
+        settings::use_default_exchange(&mut plan);
+    }
     plan
 }

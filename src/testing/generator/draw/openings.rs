@@ -1,43 +1,101 @@
-//! Draws the first steps of a plan. They build the state that one of its focuses is about, in the first queue. Steps in a
+//! Draws the first steps of a plan. They build the states that its focuses are about, in the first queue. Steps in a
 //! random order would rarely build such a state before they destroy it.
 
-use super::steps::{Drawer, Kind};
-use super::{Focus, pick, position};
-use crate::plan::{Action, Batch, Condition, Fault, Order, Settling, Start, Step, User};
-use serde_json::Value;
+use super::Focus;
+use super::steps::Drawer;
+use crate::plan::{Action, Condition, Fault, Order, Protocol, Settling, Start, Step, User};
 
-impl Drawer<'_> {
+impl Drawer {
     pub(super) fn open(&mut self) {
-        let focuses = &self.mix.focuses;
-        let focus = (!focuses.is_empty() && !self.random.one_in(4)).then(|| pick(&mut self.random, focuses));
-        match focus {
-            Some(Focus::Access) => self.lose_access(),
-            Some(Focus::Administration) => self.add_all(&[Kind::Publish, Kind::Configure, Kind::Wait]),
-            Some(Focus::DeadLetters) => self.make_dead_letters(),
-            Some(Focus::Deduplication) if self.random.one_in(3) => self.reuse_ids(),
-            Some(Focus::Deduplication) => self.make_dead_letters(),
-            Some(Focus::Failover) => self.fail_under_traffic(),
-            Some(Focus::FullTarget) => self.hold_dead_letters(),
-            Some(Focus::LocalQueues) => self.lose_owner(),
-            Some(Focus::Memory) => self.add(Kind::FillMemory),
-            Some(Focus::Streams) => self.store_offsets(),
-            // Applications usually start their consumers first.
-            Some(Focus::Disk | Focus::Mqtt) | None if self.random.one_in(2) => {
-                self.add_all(&[Kind::Consume, Kind::Publish])
-            }
-            Some(Focus::Disk | Focus::Mqtt) | None => self.add(Kind::Publish),
+        let focuses = self.mix.focuses.clone();
+        let first = self.random.below(focuses.len().max(1) as u64) as usize;
+        let count = if self.random.one_in(6) { 0 } else { self.pick(&[1, 1, 2]).min(focuses.len()) };
+        focuses.iter().cycle().skip(first).take(count).for_each(|focus| self.open_for(*focus));
+        if count == 0 {
+            self.begin_plainly();
         }
         if focuses.contains(&Focus::Disk) {
-            self.add(Kind::FillVolume);
+            self.add(Self::fill_volume);
+        }
+        if self.plan.queues.iter().any(|it| it.name == super::faults::CHURN) || self.random.one_in(5) {
+            self.rebuild();
+        } else if self.random.one_in(8) {
+            self.add(Self::watch);
         }
     }
 
-    fn add_all(&mut self, kinds: &[Kind]) {
-        kinds.iter().for_each(|kind| self.add(*kind));
+    fn open_for(&mut self, focus: Focus) {
+        match focus {
+            Focus::Access => self.lose_access(),
+            Focus::Administration => self.administer(),
+            Focus::Deduplication if self.random.one_in(3) => self.reuse_ids(),
+            Focus::Deduplication if self.random.one_in(2) => self.repeat_ids(),
+            Focus::DeadLetters | Focus::Deduplication => self.make_dead_letters(),
+            Focus::Delays => self.schedule(),
+            Focus::Failover => self.fail_under_traffic(),
+            Focus::FullTarget if self.random.one_in(4) => self.refuse_results(),
+            Focus::FullTarget => self.hold_dead_letters(),
+            Focus::Holding => self.hold_deliveries(),
+            Focus::LocalQueues => self.lose_owner(),
+            Focus::Memory => self.run_short(),
+            Focus::Mqtt => self.reconnect_device(),
+            Focus::RetryLoop => self.retry(),
+            Focus::Streams => self.store_offsets(),
+            Focus::Disk => self.begin_plainly(),
+        }
+    }
+
+    /// Applications usually start their consumers first.
+    fn begin_plainly(&mut self) {
+        let first = self.random.below(2) as usize;
+        self.add_all(&[Self::consume, Self::publish][first..]);
     }
 
     fn any_client(&mut self) -> usize {
         self.random.below(self.plan.clients.len() as u64) as usize
+    }
+
+    fn push_order(&mut self, queue: usize, action: Action) {
+        let step = self.order(queue, action);
+        self.push(step);
+    }
+
+    fn push_consumer(&mut self, client: usize, settlings: &[Settling]) {
+        let settling = self.pick(settlings);
+        let step = self.consume_as(client, 0, settling);
+        self.push(step);
+    }
+
+    /// Something that an operator, a client or a fault does to a state.
+    fn disturb(&mut self) {
+        if self.random.one_in(4) {
+            return self.rebuild();
+        }
+        self.add_any(&[
+            Self::operate,
+            Self::operate,
+            Self::configure,
+            Self::configure,
+            Self::fault,
+            Self::publish,
+            Self::wait,
+        ]);
+    }
+
+    fn administer(&mut self) {
+        self.add(Self::publish);
+        if self.random.one_in(3) {
+            let client = self.any_client();
+            self.push_consumer(client, &[Settling::Never, Settling::Mixed]);
+        }
+        match self.random.below(4) {
+            0 => self.add(Self::operate),
+            1 => {
+                self.push_order(0, Action::Delete);
+                self.add_all(&[Self::declare, Self::publish]);
+            }
+            _ => self.add_all(&[Self::configure, Self::wait]),
+        }
     }
 
     /// Only a queue that deduplicates without a window frees the id of a job.
@@ -47,100 +105,199 @@ impl Drawer<'_> {
             arguments.remove("x-deduplication-window");
             arguments.insert("x-message-deduplication".to_owned(), true.into());
         }
-        self.add(Kind::Publish);
-        let (client, prefetch) = (self.any_client(), pick(&mut self.random, &[0, 1, 50]));
-        self.push(Step::Consume { client, queue: 0, prefetch, settling: Settling::Continue });
+        self.add_all(&[Self::publish, |it| it.work_as(Settling::Continue)]);
     }
 
-    fn operate(&mut self, action: Action) {
-        let node = position(&mut self.random, self.plan.nodes);
-        let step = self.order(node, 0, action);
-        self.push(step);
+    /// The same ids come again, after the first messages have met some fate.
+    fn repeat_ids(&mut self) {
+        let publish = |it: &mut Self| it.publish_with(|batch| (batch.keys, batch.count) = (3, 5));
+        self.add(publish);
+        self.add_any(&[
+            Self::consume,
+            Self::poll,
+            Self::operate,
+            Self::crash,
+            Self::end_transaction,
+            Self::configure,
+        ]);
+        self.add_all(&[|it| Step::Wait(it.pick(&[100, 3_000, 7_000])), publish]);
     }
 
     /// Publishes messages, and lets them die by a rejection or, five seconds later, by their own time to live.
     fn doom_messages(&mut self, is_rejected: bool) {
-        let mut step = self.step(Kind::Publish);
-        if let Step::Publish { batch, .. } = &mut step {
-            *batch = Batch {
-                delay: 0,
-                is_held: false,
-                time_to_live: if is_rejected { 0 } else { 5_000 },
-                ..batch.clone()
-            };
-        }
+        let time_to_live = if is_rejected { 0 } else { 5_000 };
+        let step = self.publish_with(|it| (it.delay, it.is_held, it.time_to_live) = (0, false, time_to_live));
         self.push(step);
         if is_rejected {
-            let (client, count) = (self.any_client(), pick(&mut self.random, &[3, 40]));
-            self.push(Step::Poll { client, queue: 0, count, settling: Settling::Reject });
+            self.reject();
         }
     }
 
+    fn reject(&mut self) {
+        let (client, count) = (self.any_client(), self.pick(&[3, 40]));
+        self.push(Step::Poll { client, queue: 0, count, settling: Settling::Reject });
+    }
+
     fn make_dead_letters(&mut self) {
-        let declared: Vec<_> = self.plan.queues[0].arguments.keys().cloned().collect();
-        match self.random.below(3) {
-            0 => self.add_all(&[Kind::Publish, Kind::Bridge, Kind::Wait, Kind::Bridge]),
-            1 if !declared.is_empty() => {
+        match self.random.below(5) {
+            0 => self.add_all(&[Self::publish, Self::bridge, Self::wait, Self::bridge]),
+            1 if let Some(removal) = self.remove_argument(0) => {
                 self.doom_messages(false);
-                let removal = [(pick(&mut self.random, &declared), Value::Null)];
-                self.operate(Action::Update(removal.into()));
+                self.push_order(0, removal);
                 self.push(Step::Wait(6_000));
+            }
+            2 if let Some(target) = self.dead_letter_queue(0) => {
+                self.push_order(target, Action::Delete);
+                self.doom_messages(true);
+                self.add_any(&[Self::watch, Self::wait, Self::operate, Self::crash]);
+                self.push(Step::Declare(target));
             }
             _ => {
                 self.doom_messages(true);
-                let repair = pick(&mut self.random, &[Kind::Repair, Kind::Repair, Kind::Bridge]);
-                self.add(repair);
+                self.add_any(&[Self::repair, Self::repair, Self::bridge]);
+                self.random.one_in(2).then(|| self.reject());
             }
         }
+    }
+
+    /// Rejected messages wait in a queue that returns them, and fail again.
+    fn retry(&mut self) {
+        self.doom_messages(true);
+        match self.dead_letter_queue(0).and_then(|it| Some((it, self.remove_argument(it)?))) {
+            Some((queue, removal)) if self.random.one_in(3) => self.push_order(queue, removal),
+            _ if self.random.one_in(2) => self.add(Self::repair),
+            _ => self.disturb(),
+        }
+        for _ in 0..self.random.below(3) {
+            self.push(Step::Wait(6_000));
+            self.reject();
+        }
+        self.push(Step::Wait(6_000));
     }
 
     /// Dead letters wait in their source, which every guard must count.
     fn hold_dead_letters(&mut self) {
         self.doom_messages(true);
-        match self.random.below(4) {
-            0 => self.operate(Action::DeleteIf(Condition::Empty)),
-            1 => self.add(Kind::Operate),
-            2 => self.add(Kind::Fault),
-            _ => self.push(Step::Wait(6_000)),
+        match self.random.below(5) {
+            0 => self.push_order(0, Action::DeleteIf(Condition::Empty)),
+            1 => self.push(Step::Wait(6_000)),
+            2 => self.add_any(&[Self::repair, Self::bridge]),
+            _ => self.disturb(),
         }
+    }
+
+    /// A worker publishes its results to a queue that soon refuses them.
+    fn refuse_results(&mut self) {
+        let results = self.work_queues - 1;
+        if results > 0 && !self.plan.queues[results].is_stream() {
+            let limit =
+                [("x-max-length".to_owned(), 3.into()), ("x-overflow".to_owned(), "reject-publish".into())];
+            self.plan.queues[results].arguments.extend(limit);
+        }
+        let step = self.publish_with(|batch| batch.queues = vec![0]);
+        self.push(step);
+        let step = self.work_as(Settling::Work { results: Some(results) });
+        self.push(step);
+    }
+
+    /// A consumer keeps its deliveries for a while.
+    fn hold_deliveries(&mut self) {
+        self.add(Self::publish);
+        let client = self.any_client();
+        self.push_consumer(client, &[Settling::Never, Settling::Never, Settling::Mixed]);
+        if self.random.one_in(3) {
+            return self.add_any(&[Self::close, Self::crash, |it| it.order(0, Action::CloseConnections)]);
+        }
+        self.disturb();
+        self.add_all(&[Self::publish, Self::settle]);
+    }
+
+    fn schedule(&mut self) {
+        let delay = self.pick(&self.delays[2..]);
+        let is_held = self.random.one_in(2);
+        let mut step =
+            self.publish_with(|it| (it.delay, it.is_held) = (delay, is_held && it.topic.is_some()));
+        if let Step::Publish { client, batch } = &mut step {
+            batch.is_held &= self.plan.clients[*client].protocol != Protocol::Mqtt;
+        }
+        self.push(step);
+        self.disturb();
+        self.push(Step::Wait(7_000));
+    }
+
+    /// Clients may have begun before memory runs short.
+    fn run_short(&mut self) {
+        if self.random.one_in(2) {
+            self.add(Self::consume);
+            self.random.one_in(2).then(|| self.add(Self::stall));
+        }
+        self.add(Self::fill_memory);
     }
 
     /// The first client is mostly the contractor. It may be unable to hear of its revocation, and so may its node.
     fn lose_access(&mut self) {
-        let revocation = self.step(Kind::Revoke);
-        if self.plan.nodes > 1 && self.random.one_in(2) {
-            let action =
-                pick(&mut self.random, &[Action::Delete, Action::Unbind, Action::Pause, Action::Purge]);
-            let order = Order { user: User::Contractor, node: 0, queue: 0, action };
-            let partition = Step::Fault { node: 0, fault: Fault::Partition };
-            return self.plan.steps.extend([
-                partition,
-                revocation,
-                Step::ReconnectIn(1_000),
-                Step::Administer(order),
-            ]);
+        let revocation = self.revoke();
+        let as_contractor =
+            |action| Step::Administer(Order { user: User::Contractor, node: 0, queue: 0, action });
+        match self.random.below(7) {
+            0..3 if self.plan.nodes > 1 => {
+                let action = self.pick(&[Action::Delete, Action::Unbind, Action::Pause, Action::Purge]);
+                let partition = Step::Fault { node: 0, fault: Fault::Partition };
+                return self.plan.steps.extend([
+                    partition,
+                    revocation,
+                    Step::ReconnectIn(1_000),
+                    as_contractor(action),
+                ]);
+            }
+            0 => return self.add_all(&[Self::publish, Self::intrude, Self::intrude]),
+            1 | 3 if self.dead_letter_queue(0).is_some() => {
+                self.plan.steps.extend([as_contractor(Action::Bridge), revocation, Step::Wait(3_000)]);
+            }
+            2 | 4 => {
+                let [before, after] = [(); 2].map(|()| self.publish_as(0, 5, 200));
+                let action = self.action(0);
+                [before, revocation, after, as_contractor(action)]
+                    .into_iter()
+                    .for_each(|step| self.push(step));
+            }
+            _ => {
+                self.push_consumer(0, &[Settling::Acknowledge, Settling::Automatic]);
+                self.plan.steps.extend(self.random.one_in(3).then_some(Step::Stall { client: 0 }));
+                self.push(revocation);
+            }
         }
-        self.push(Step::Consume { client: 0, queue: 0, prefetch: 0, settling: Settling::Acknowledge });
-        self.plan.steps.extend(self.random.one_in(2).then_some(Step::Stall { client: 0 }));
-        self.push(revocation);
-        let step = self.publish(1, 0, 5, 200);
+        let step = self.publish_as(1, 5, 200);
         self.push(step);
     }
 
-    fn crash(&mut self) {
-        use Fault::*;
-        let crashes = [Kill, PowerCut, Restart, FailingMachine, FailingMachine];
-        let fault = pick(&mut self.random, &crashes[..if self.plan.nodes == 1 { 3 } else { 5 }]);
-        self.push(Step::Fault { node: self.plan.queues[0].node, fault });
+    /// A device loses its connection in the middle of its exchanges, and returns.
+    fn reconnect_device(&mut self) {
+        let Some(client) = self.plan.clients.iter().position(|it| it.session.is_some()) else {
+            return self.begin_plainly();
+        };
+        self.push_consumer(client, &[Settling::Acknowledge, Settling::Acknowledge, Settling::Never]);
+        for _ in 0..1 + self.random.below(2) {
+            self.add_traffic();
+            let (node, fault) = (
+                self.plan.clients[client].node,
+                self.pick(&[Fault::Kill, Fault::Restart, Fault::Pause(20_000)]),
+            );
+            let roam = Step::Roam { client, node: self.random.below(self.plan.nodes as u64) as usize };
+            let ending = self.pick(&[
+                Step::Leave { client },
+                Step::Close { client },
+                Step::Fault { node, fault },
+                roam.clone(),
+            ]);
+            self.push(ending);
+            self.plan.steps.extend((!self.random.one_in(3)).then_some(roam));
+        }
     }
 
     fn fail_under_traffic(&mut self) {
-        self.add(Kind::Consume);
-        if self.random.one_in(2) {
-            return self.add(Kind::Fault);
-        }
-        self.add_traffic();
-        self.crash();
+        self.add_any(&[Self::consume, Self::consume, Self::consume, Self::work]);
+        self.add_any(&[Self::fault, Self::crash]);
     }
 
     /// The node of a local queue is unavailable for long enough to be declared down, or for ever.
@@ -154,7 +311,8 @@ impl Drawer<'_> {
             self.push(Step::Fault { node, fault: Fault::Kill });
             self.doom_messages(true);
             let (is_replaced, redeclares) = (self.random.one_in(2), !self.random.one_in(4));
-            self.push(Step::Forget { node, is_replaced, redeclares });
+            let ending = self.pick(&[Step::Forget { node, is_replaced, redeclares }, Step::Wait(8_000)]);
+            self.push(ending);
         }
     }
 
@@ -162,10 +320,12 @@ impl Drawer<'_> {
     fn store_offsets(&mut self) {
         for _ in 0..2 * usize::from(self.plan.queues[0].is_stream()) {
             let (client, start) =
-                (self.any_client(), pick(&mut self.random, &[Start::StoredOrFirst, Start::StoredOrNext]));
-            self.push(Step::Read { client, queue: 0, start });
+                (self.any_client(), self.pick(&[Start::StoredOrFirst, Start::StoredOrNext]));
+            let settling = self.pick(&[Settling::Acknowledge, Settling::Acknowledge, Settling::Mixed]);
+            self.push(Step::Read { client, queue: 0, start, settling });
         }
-        self.add_all(&[Kind::Publish, Kind::Wait]);
-        self.crash();
+        self.add_all(&[Self::publish, Self::wait]);
+        self.add_any(&[Self::crash, Self::crash, Self::restore, Self::close, Self::cancel]);
+        self.add(Self::consume);
     }
 }

@@ -1,13 +1,15 @@
 //! Draws queue arguments and policy keys from the product's table of settings.
 
 use super::{Focus, Mix, pick};
-use crate::plan::{MIB, Settings};
+use crate::plan::{Action, MIB, Order, Plan, Role, Settings, Step};
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::settings::{SETTINGS, Setting, Unit, Values};
 use serde_json::{Value, json};
 
 /// The header that every message has, for the settings that name one.
 pub const KEY_HEADER: &str = "key";
+pub const EXCHANGE: &str = "x-dead-letter-exchange";
+pub const ROUTING_KEY: &str = "x-dead-letter-routing-key";
 pub const DEAD_LETTER_KEY: &str = "dead";
 
 /// The settings whose effect on the fate of a message the model knows. Many of them have none.
@@ -91,7 +93,20 @@ pub(super) fn enable(mix: &Mix, random: &mut Random) -> Vec<&'static Setting> {
         enabled.extend(named(&[pick(random, &deaths)]).into_iter().filter(|_| !random.one_in(3)));
         enabled.extend(named(&["x-dead-letter-strategy"]).into_iter().filter(|_| random.one_in(2)));
     }
-    if mix.focuses.contains(&Focus::FullTarget) {
+    if mix.focuses.contains(&Focus::Holding) {
+        let kinds = [
+            "x-delivery-limit",
+            "x-delivery-limit",
+            "x-consumer-timeout-action",
+            "x-delayed-retry-min",
+            "x-fair-key",
+        ];
+        enabled.extend(named(&[pick(random, &kinds)]).into_iter().filter(|_| !random.one_in(3)));
+    }
+    if mix.focuses.contains(&Focus::LocalQueues) {
+        enabled.extend(named(&["x-dead-letter-strategy"]).into_iter().filter(|_| random.one_in(2)));
+    }
+    if mix.focuses.contains(&Focus::FullTarget) || mix.focuses.contains(&Focus::LocalQueues) {
         enabled.extend(named(&["x-expires"]).into_iter().filter(|_| random.one_in(3)));
     }
     if mix.focuses.contains(&Focus::Deduplication) {
@@ -122,6 +137,35 @@ pub fn dead_letter_exchange(queue: usize) -> String {
     format!("dead-letters.{queue}")
 }
 
+/// The settings that send dead letters to a queue through the default exchange.
+pub fn route_by_name(queue: &str) -> [(String, Value); 2] {
+    [(EXCHANGE.to_owned(), json!("")), (ROUTING_KEY.to_owned(), json!(queue))]
+}
+
+/// Replaces the exchanges for dead letters by the default exchange, as the manual's examples do.
+pub fn use_default_exchange(plan: &mut Plan) {
+    let target = |source| plan.queues.iter().find(|it| it.role == Role::DeadLetters { source });
+    let targets: Vec<_> = (0..plan.queues.len()).map(|it| Some(target(it)?.name.clone())).collect();
+    let orders = plan.steps.iter_mut().filter_map(|step| match step {
+        Step::Administer(Order { queue, action, .. }) | Step::Preview(Order { queue, action, .. }) => {
+            match action {
+                Action::SetPolicy { settings, .. } | Action::Update(settings) => Some((*queue, settings)),
+                _ => None,
+            }
+        }
+        _ => None,
+    });
+    for (queue, settings) in plan.queues.iter_mut().map(|it| &mut it.arguments).enumerate().chain(orders) {
+        let Some(target) = &targets[queue] else { continue };
+        settings.remove(ROUTING_KEY);
+        match settings.get(EXCHANGE) {
+            Some(Value::Null) => drop(settings.insert(ROUTING_KEY.to_owned(), Value::Null)),
+            Some(_) => settings.extend(route_by_name(target)),
+            None => {}
+        }
+    }
+}
+
 /// The settings, and those that they need.
 fn with_prerequisites(settings: &[&'static Setting]) -> Vec<&'static Setting> {
     let needed =
@@ -133,7 +177,7 @@ fn with_prerequisites(settings: &[&'static Setting]) -> Vec<&'static Setting> {
 pub fn draw(
     enabled: &[&'static Setting],
     queue: usize,
-    is_allowed: fn(&Setting) -> bool,
+    is_allowed: impl Fn(&Setting) -> bool,
     random: &mut Random,
 ) -> Settings {
     let used: Vec<_> = enabled.iter().copied().filter(|_| !random.one_in(5)).collect();

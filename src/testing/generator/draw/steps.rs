@@ -1,117 +1,109 @@
-//! Draws the steps of a plan, which follow its opening in any order.
+//! Chooses the kinds of steps that follow the opening of a plan in any order.
 
-use super::{Focus, Mix, pick, position, settings, subset};
-use crate::plan::{
-    Action, Batch, Condition, Fault, MIB, Order, Plan, Protocol, Publishing, Queue, Revocation, Role,
-    Settling, Start, Step, User,
-};
+use super::{Focus, Mix, pick, position, subset};
+use crate::plan::{MIB, Plan, Publishing, Queue, Role, Settling, Step};
 use fairlead_journal::backend::simulated::Random;
-use fairlead_kernel::settings::Setting;
-use serde_json::Value;
 
-const TOPICS: [&str; 4] = ["a.b", "a.b", "a", "x.b"];
 const DAY: u64 = 86_400_000;
 /// The bytes that a plan may publish, as a multiple of its volume.
 const BUDGET: f64 = 1.3;
 
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Kind {
-    Publish,
-    FillMemory,
-    FillVolume,
-    FillQueue,
-    EndTransaction,
-    Consume,
-    Work,
-    Poll,
-    Cancel,
-    Watch,
-    Purge,
-    Configure,
-    Operate,
-    Replicate,
-    Repair,
-    Bridge,
-    Confirm,
-    Count,
-    Crowd,
-    LeakChannels,
-    Stall,
-    Leave,
-    GiveUp,
-    Revoke,
-    Limit,
-    Restore,
-    Fault,
-    Heal,
-    Wait,
-}
+/// Draws a step of one kind.
+pub(super) type Kind = fn(&mut Drawer) -> Step;
 
-pub(super) struct Drawer<'a> {
+pub(super) struct Drawer {
     pub random: Random,
-    pub plan: &'a mut Plan,
-    pub mix: &'a Mix,
+    pub plan: Plan,
+    pub mix: Mix,
     /// The kinds of the steps after the opening, each as often as its weight.
     kinds: Vec<Kind>,
     /// Whether all steps use the first queue.
-    is_opening: bool,
-    bytes_left: u64,
+    pub is_opening: bool,
+    pub bytes_left: u64,
     /// The values from which messages get their delay, and their own time to live.
-    delays: &'static [u64],
-    lives: &'static [u64],
+    pub delays: &'static [u64],
+    pub lives: &'static [u64],
     /// What its consumers may do.
-    settlings: Vec<Settling>,
-    /// The number of queues with [`Role::Work`], which are the first ones.
-    work_queues: usize,
+    pub settlings: Vec<Settling>,
+    /// The number of queues with [`Role::Work`] at the beginning of the plan's list.
+    pub work_queues: usize,
+}
+
+/// The kinds that a focus needs, and in one of how many other plans they occur.
+fn kinds_of(focus: Focus, is_cluster: bool) -> (u64, &'static [Kind]) {
+    use Drawer as D;
+    match focus {
+        Focus::Access => (10, &[D::revoke, D::operate, D::configure, D::post, D::intrude]),
+        Focus::Administration => (
+            6,
+            &[D::configure, D::configure, D::operate, D::operate, D::limit, D::declare, D::post, D::restore],
+        ),
+        Focus::Delays => (30, &[D::operate, D::wait, |_| Step::Count]),
+        Focus::Failover if is_cluster => (2, &[D::fault, D::fault, D::heal]),
+        Focus::Holding => (8, &[D::settle, D::settle, D::cancel, D::close]),
+        Focus::Mqtt => (30, &[D::leave, D::roam, D::close, D::fault, D::limit]),
+        Focus::Streams => (30, &[D::consume, D::leave, D::close, D::cancel, D::wait]),
+        Focus::Memory => (
+            30,
+            &[
+                D::fill_memory,
+                D::fill_memory,
+                D::fill_queue,
+                D::crowd,
+                D::leak_channels,
+                D::operate,
+                D::give_up,
+            ],
+        ),
+        Focus::Disk => (30, &[D::fill_memory, D::fill_volume, D::purge, D::wait, D::give_up]),
+        Focus::DeadLetters
+        | Focus::Deduplication
+        | Focus::Failover
+        | Focus::FullTarget
+        | Focus::LocalQueues
+        | Focus::RetryLoop => (1, &[]),
+    }
 }
 
 fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> Vec<Kind> {
-    use Kind::*;
-    let mut kinds = vec![Publish, Publish, Consume];
-    kinds.extend(subset(random, &[EndTransaction, Purge, Stall, Leave, Count, Fault, Wait]));
-    kinds.extend([Work, Work, Poll, Cancel, Watch].into_iter().filter(|_| random.one_in(8)));
-    for (focus, one_in, more) in [
-        (Focus::Access, 10, &[Revoke, Operate, Configure][..]),
-        (Focus::Administration, 6, &[Configure, Configure, Operate, Operate, Limit, Restore]),
-        (Focus::Failover, 2, &[Fault, Fault, Heal][..3 * usize::from(plan.nodes > 1)]),
-        (Focus::Mqtt, 30, &[Leave, Leave, Fault, Limit]),
-        (Focus::Streams, 30, &[Consume, Leave, Wait]),
-        (Focus::Memory, 30, &[FillMemory, FillMemory, FillQueue, Crowd, LeakChannels]),
-        (Focus::Disk, 30, &[FillMemory, FillVolume, Purge, Wait]),
-    ] {
+    use Drawer as D;
+    let mut kinds: Vec<Kind> = vec![D::publish, D::publish, D::consume];
+    let common: [Kind; 7] =
+        [D::end_transaction, D::purge, D::stall, D::leave, |_| Step::Count, D::fault, D::wait];
+    let rare: [Kind; 7] = [D::work, D::work, D::poll, D::cancel, D::close, D::roam, D::watch];
+    kinds.extend(subset(random, &common));
+    kinds.extend(rare.into_iter().filter(|_| random.one_in(8)));
+    for focus in Focus::ALL {
+        let (one_in, more) = kinds_of(focus, plan.nodes > 1);
         if !more.is_empty() && mix.has(focus, one_in, random) {
-            kinds.extend([pick(random, more), pick(random, more), pick(random, more)]);
+            kinds.extend([(); 3].map(|()| pick(random, more)));
         }
     }
-    if kinds.contains(&FillMemory) || mix.focuses.contains(&Focus::Disk) {
-        kinds.extend(random.one_in(2).then_some(GiveUp));
-    }
     if plan.queues.iter().any(|it| matches!(it.role, Role::DeadLetters { .. })) {
-        kinds.extend([pick(random, &[Repair, Bridge]); 2]);
-        kinds.push(pick(random, &[Repair, Bridge, Configure, Wait]));
+        let repairs: [Kind; 4] = [D::repair, D::bridge, D::configure, D::wait];
+        kinds.extend([pick(random, &repairs[..2]); 2]);
+        kinds.push(pick(random, &repairs));
     }
-    // A minute of heartbeats costs more than the rest of a plan.
-    kinds.retain(|kind| *kind != Watch || plan.nodes == 1);
     if plan.queues.iter().any(Queue::is_local) {
-        kinds.push(Replicate);
+        kinds.push(D::replicate);
     }
-    kinds.retain(|kind| *kind != if plan.nodes == 1 { Heal } else { Restore });
     kinds
 }
 
-pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
-    let kinds = enabled_kinds(&mut random, plan, mix);
-    let has_delays = mix.has(Focus::Memory, 3, &mut random) && !random.one_in(3);
+pub(super) fn draw(plan: Plan, mix: Mix, mut random: Random) -> Plan {
+    let kinds = enabled_kinds(&mut random, &plan, &mix);
+    let has_delays =
+        mix.focuses.contains(&Focus::Delays) || (mix.has(Focus::Memory, 4, &mut random) && !random.one_in(3));
     let has_only_route = mix.settings.iter().all(|it| it.name.starts_with("x-dead-letter-"));
     let has_lives = mix.has(Focus::DeadLetters, 4, &mut random) && (has_only_route || random.one_in(3));
     let settlings = {
         use Settling::*;
-        subset(&mut random, &[Acknowledge, Automatic, Automatic, RequeueOnce, Reject, Never])
+        subset(&mut random, &[Acknowledge, Automatic, Automatic, RequeueOnce, Reject, Never, Mixed])
     };
     let delays: &[u64] = if has_delays { &[0, 0, 5_000, DAY] } else { &[0] };
     let lives: &[u64] = if has_lives { &[0, 1_000, 5_000, 5_000] } else { &[0] };
     let bytes_left = ((plan.volume_mib * MIB) as f64 * BUDGET) as u64;
-    let work_queues = plan.queues.iter().filter(|it| it.role == Role::Work).count();
+    let work_queues = plan.queues.iter().take_while(|it| it.role == Role::Work).count();
     let mut drawer = Drawer {
         random,
         plan,
@@ -127,30 +119,48 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, mut random: Random) {
     drawer.open();
     drawer.is_opening = false;
     // In a short plan, no later step excuses the loss that an earlier one has caused.
-    let longest = pick(&mut drawer.random, &[3, 20, 20]);
+    let longest = pick(&mut drawer.random, &[1, 3, 8, 20]);
     for _ in 0..drawer.random.below(longest) {
         let kind = pick(&mut drawer.random, &drawer.kinds);
         drawer.add(kind);
     }
+    drawer.plan
 }
 
-impl Drawer<'_> {
+impl Drawer {
     pub(super) fn add(&mut self, kind: Kind) {
+        let step = kind(self);
         // Most faults of clients and machines matter only while messages are in transit.
-        if matches!(kind, Kind::Fault | Kind::Leave | Kind::Revoke) && !self.random.one_in(3) {
+        let interrupts = matches!(
+            step,
+            Step::Fault { .. }
+                | Step::Leave { .. }
+                | Step::Close { .. }
+                | Step::Roam { .. }
+                | Step::Revoke(_)
+        );
+        if interrupts && !self.random.one_in(3) {
             self.add_traffic();
         } else if self.random.one_in(8) {
             self.plan.steps.push(Step::After(1 + self.random.below(16)));
         }
-        let step = self.step(kind);
         self.push(step);
+    }
+
+    pub(super) fn add_all(&mut self, kinds: &[Kind]) {
+        kinds.iter().for_each(|kind| self.add(*kind));
+    }
+
+    pub(super) fn add_any(&mut self, kinds: &[Kind]) {
+        let kind = self.pick(kinds);
+        self.add(kind);
     }
 
     /// Adds a step, and mostly the one that completes it.
     pub(super) fn push(&mut self, step: Step) {
         let ending = match step {
             Step::Preview(_) => {
-                self.kinds.push(Kind::Confirm);
+                self.kinds.push(|_| Step::Confirm);
                 Some(Step::Confirm)
             }
             Step::Publish { client, .. } => (self.plan.clients[client].publishing
@@ -159,258 +169,50 @@ impl Drawer<'_> {
             _ => None,
         };
         self.plan.steps.push(step);
+        // An operator takes some time to read a preview.
+        if ending == Some(Step::Confirm) && self.random.one_in(3) {
+            self.add(Drawer::publish);
+        }
         self.plan.steps.extend(ending.filter(|_| self.is_opening || !self.random.one_in(3)));
     }
 
-    pub(super) fn step(&mut self, kind: Kind) -> Step {
-        let Drawer { random, plan, work_queues, settlings, .. } = self;
-        let [client, queue, node] =
-            [plan.clients.len(), *work_queues, plan.nodes].map(|count| position(random, count));
-        let queue = if self.is_opening { 0 } else { queue };
-        let next = |source| plan.queues.iter().position(|it| it.role == Role::DeadLetters { source });
-        let chain: Vec<usize> = std::iter::successors(Some(queue), |it| next(*it)).collect();
-        let (any, last) = (
-            pick(random, &chain),
-            pick(random, chain.get(1..).filter(|it| !it.is_empty()).unwrap_or(&chain)),
-        );
-        let either = if random.one_in(3) { any } else { queue };
-        match kind {
-            Kind::Publish | Kind::FillMemory | Kind::FillVolume | Kind::FillQueue => {
-                let (count, size) = self.amount(kind);
-                self.publish(client, queue, count, size)
-            }
-            Kind::Crowd => self.crowd(client, queue),
-            Kind::EndTransaction if random.one_in(4) => Step::Rollback { client },
-            Kind::EndTransaction => Step::Commit { client },
-            Kind::Work => self.work(client, queue),
-            Kind::Poll => Step::Poll {
-                client,
-                queue: either,
-                count: pick(random, &[3, 40]),
-                settling: pick(random, settlings),
-            },
-            Kind::Consume => self.consume(client, either),
-            Kind::Purge => Step::Purge { client, queue: either },
-            Kind::Configure => {
-                let action = self.change_of_settings(queue);
-                self.order(node, queue, action)
-            }
-            Kind::Operate => {
-                let action = operation(random, plan.queues[queue].pattern.is_some());
-                self.order(node, queue, action)
-            }
-            Kind::Repair => {
-                let action = pick(random, &[Action::Retry, Action::Move]);
-                self.order(node, last, action)
-            }
-            Kind::Bridge => self.bridge(node, any),
-            Kind::Replicate => self.order(node, any, Action::Replicate),
-            _ => self.step_without_queue(kind, client, node),
-        }
+    pub(super) fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        pick(&mut self.random, items)
     }
 
-    fn step_without_queue(&mut self, kind: Kind, client: usize, node: usize) -> Step {
-        let Drawer { random, plan, .. } = self;
-        match kind {
-            Kind::Confirm => Step::Confirm,
-            Kind::Count => Step::Count,
-            Kind::Watch => Step::Watch,
-            Kind::LeakChannels => Step::LeakChannels {
-                node,
-                connections: 1 + random.below(60),
-                channels: pick(random, &[500, 2_000]),
-            },
-            Kind::GiveUp => Step::GiveUp,
-            Kind::Cancel => Step::Cancel { client },
-            Kind::Stall => Step::Stall { client },
-            Kind::Leave => Step::Leave { client },
-            Kind::Revoke => {
-                use Revocation::*;
-                Step::Revoke(pick(random, &[EmptyPatterns, DeletePermissions, DeleteUser, ReplaceUser]))
-            }
-            Kind::Limit => {
-                Step::Limit { is_stored: random.one_in(2), bytes: pick(random, &[1_000, 100_000, 20 * MIB]) }
-            }
-            Kind::Restore => Step::Restore,
-            Kind::Fault => Step::Fault { node, fault: fault(random, plan.nodes) },
-            Kind::Heal if random.one_in(10) => {
-                Step::Forget { node, is_replaced: random.one_in(2), redeclares: random.one_in(2) }
-            }
-            Kind::Heal => Step::Heal,
-            _ => Step::Wait(pick(
-                random,
-                &[100, 3_000, 6_000, 20_000, if plan.nodes == 1 { 70_000 } else { 6_000 }],
-            )),
-        }
+    pub(super) fn client(&mut self) -> usize {
+        position(&mut self.random, self.plan.clients.len())
     }
 
-    /// A client begins to publish steadily, also for the newest consumer, and the next step comes in between.
-    pub(super) fn add_traffic(&mut self) {
-        let mut step = self.step(Kind::Publish);
-        if let Step::Publish { batch, .. } = &mut step {
-            (batch.count, batch.is_paced) = (60, true);
-            batch.queues.extend(self.plan.steps.iter().rev().find_map(|step| match step {
-                Step::Consume { queue, .. } if *queue < self.work_queues => Some(*queue),
-                _ => None,
-            }));
-        }
-        self.plan.steps.extend([step, Step::After(10 + self.random.below(40))]);
+    pub(super) fn node(&mut self) -> usize {
+        position(&mut self.random, self.plan.nodes)
     }
 
-    /// The number and the size of messages.
-    fn amount(&mut self, kind: Kind) -> (u64, u64) {
-        let Drawer { random, plan, .. } = self;
-        let (memory, volume) = (plan.memory_mib * MIB, plan.volume_mib * MIB);
-        let largest = memory / if plan.nodes == 1 { 4 } else { 16 };
-        let (size, bytes) = match kind {
-            Kind::FillMemory => {
-                (pick(random, &[20_000, 100_000, 1_000_000, largest]), memory * (5 + random.below(50)) / 100)
-            }
-            Kind::FillVolume => {
-                (pick(random, &[50_000, 50_000, 500_000, largest]), volume * (40 + random.below(70)) / 100)
-            }
-            Kind::FillQueue => return (pick(random, &[3_000, 12_000]), pick(random, &[8, 1_000])),
-            _ => return (pick(random, &[1, 5, 30, 300]), pick(random, &[8, 200, 5_000])),
-        };
-        ((bytes / size).max(1), size)
+    pub(super) fn work_queue(&mut self) -> usize {
+        if self.is_opening { 0 } else { position(&mut self.random, self.work_queues) }
     }
 
-    pub(super) fn publish(&mut self, client: usize, queue: usize, count: u64, size: u64) -> Step {
-        let Drawer { random, plan, bytes_left, work_queues, .. } = self;
-        let count = count.min(*bytes_left / size);
-        *bytes_left -= count * size;
-        let others = (0..pick(random, &[0, 0, 1, 2, 4])).map(|_| random.below(*work_queues as u64) as usize);
-        let queues = std::iter::once(queue).chain(others).collect();
-        let has_bindings = plan.queues.iter().any(|queue| queue.pattern.is_some());
-        let is_mqtt = plan.clients[client].protocol == Protocol::Mqtt;
-        let has_topic = is_mqtt || (has_bindings && random.one_in(2));
-        let delay = pick(random, self.delays);
-        let batch = Batch {
-            queues,
-            topic: has_topic.then(|| pick(random, &TOPICS).to_owned()),
-            count,
-            size,
-            is_persistent: !random.one_in(if delay > 0 { 2 } else { 4 }),
-            delay,
-            is_held: has_topic && !is_mqtt && delay > 0 && random.one_in(2),
-            is_retained: false,
-            is_paced: false,
-            time_to_live: pick(random, self.lives),
-            keys: if count > 1_000 { 0 } else { pick(random, &[0, 0, 3]) },
-        };
-        Step::Publish { client, batch }
+    pub(super) fn dead_letter_queue(&self, source: usize) -> Option<usize> {
+        self.plan.queues.iter().position(|it| it.role == Role::DeadLetters { source })
     }
 
-    fn consume(&mut self, client: usize, queue: usize) -> Step {
-        if self.plan.queues[queue].is_stream() && !self.random.one_in(4) {
-            let start = pick(
-                &mut self.random,
-                &[Start::First, Start::StoredOrFirst, Start::StoredOrFirst, Start::StoredOrNext],
-            );
-            return Step::Read { client, queue, start };
-        }
-        let settling = pick(&mut self.random, &self.settlings);
-        Step::Consume { client, queue, prefetch: pick(&mut self.random, &[0, 0, 1, 50]), settling }
+    /// A work queue, and those that take its dead letters.
+    pub(super) fn chain(&mut self) -> Vec<usize> {
+        std::iter::successors(Some(self.work_queue()), |it| self.dead_letter_queue(*it)).collect()
     }
 
-    fn work(&mut self, client: usize, queue: usize) -> Step {
-        let Drawer { random, work_queues, .. } = self;
-        let results = (!random.one_in(6)).then(|| random.below(*work_queues as u64) as usize);
-        let settling = if random.one_in(4) { Settling::Continue } else { Settling::Work { results } };
-        Step::Consume { client, queue, prefetch: pick(random, &[0, 1, 50]), settling }
+    /// Mostly a work queue, and otherwise one for its dead letters.
+    pub(super) fn queue(&mut self) -> usize {
+        let chain = self.chain();
+        if self.random.one_in(3) { self.pick(&chain) } else { chain[0] }
     }
 
-    fn bridge(&mut self, node: usize, queue: usize) -> Step {
-        use Action::*;
-        let creates =
-            |it: &Step| matches!(it, Step::Administer(it) if it.action == Bridge && it.queue == queue);
-        let action = match self.plan.steps.iter().any(creates) {
-            true => pick(&mut self.random, &[PauseBridge, ResumeBridge, DeleteBridge]),
-            false => Bridge,
-        };
-        Step::Administer(Order { user: User::Administrator, node, queue, action })
+    pub(super) fn wait(&mut self) -> Step {
+        Step::Wait(self.pick(&[100, 3_000, 6_000, 20_000, if self.plan.nodes == 1 { 70_000 } else { 6_000 }]))
     }
 
-    fn crowd(&mut self, client: usize, queue: usize) -> Step {
-        let (count, stalls) = (pick(&mut self.random, &[20, 150]), self.random.one_in(2));
-        let size = pick(&mut self.random, &[5_000, 300_000]);
-        let step = if self.random.one_in(2) || self.bytes_left < 2 * count * size {
-            self.consume(client, queue)
-        } else {
-            self.bytes_left -= 2 * (count - 1) * size;
-            self.publish(client, queue, 2, size)
-        };
-        Step::Crowd { count, step: Box::new(step), stalls }
+    /// In a cluster, a minute of heartbeats costs more than the rest of a plan.
+    pub(super) fn watch(&mut self) -> Step {
+        if self.plan.nodes == 1 || self.random.one_in(8) { Step::Watch } else { Step::Count }
     }
-
-    fn change_of_settings(&mut self, queue: usize) -> Action {
-        let Drawer { random, mix, plan, .. } = self;
-        let declared: Vec<_> = plan.queues[queue].arguments.keys().cloned().collect();
-        let is_operator = random.one_in(4);
-        let is_allowed = if is_operator {
-            |it: &Setting| it.is_for_operators
-        } else {
-            |it: &Setting| it.policy_key().is_some()
-        };
-        let mut settings = settings::draw(&mix.settings, queue, is_allowed, random);
-        match random.below(6) {
-            5 if !declared.is_empty() => Action::Update([(pick(random, &declared), Value::Null)].into()),
-            0 => Action::DeletePolicy { is_operator },
-            1 | 2 => Action::SetPolicy { is_operator, settings },
-            _ => {
-                settings.values_mut().filter(|_| random.one_in(3)).for_each(|value| *value = Value::Null);
-                Action::Update(settings)
-            }
-        }
-    }
-
-    pub(super) fn order(&mut self, node: usize, queue: usize, action: Action) -> Step {
-        let others = [User::Reader, User::Contractor, User::Contractor, User::Stranger];
-        let user = if self.random.one_in(6) { pick(&mut self.random, &others) } else { User::Administrator };
-        let step =
-            if action.has_preview() && self.random.one_in(2) { Step::Preview } else { Step::Administer };
-        step(Order { user, node, queue, action })
-    }
-}
-
-fn operation(random: &mut Random, has_pattern: bool) -> Action {
-    use Action::*;
-    let mut actions =
-        vec![Purge, Purge, Delete, Pause, Resume, Discard, Deliver, Browse, Get, CloseConnections];
-    actions.extend([
-        DeleteIf(pick(random, &[Condition::Empty, Condition::Drained, Condition::Unused])),
-        Deliver,
-    ]);
-    actions.extend([Bind, Unbind, Unbind].into_iter().filter(|_| has_pattern));
-    pick(random, &actions)
-}
-
-fn fault(random: &mut Random, nodes: usize) -> Fault {
-    use Fault::*;
-    let (pause, after) = (Pause(pick(random, &[1_000, 10_000, 10_000, 20_000])), random.below(12));
-    let mut faults = vec![
-        Kill,
-        PowerCut,
-        Restart,
-        pause,
-        pick(random, &[FailingSync(after), LatePowerCut(after), HungDisk]),
-    ];
-    // A single broker follows its clock, as the manual says.
-    if nodes > 1 {
-        let clock = ClockAhead(pick(random, &[240_000, 2 * DAY]));
-        faults.extend([
-            pause,
-            pause,
-            Outage,
-            Drain,
-            Partition,
-            CutLink(8_000),
-            FailingMachine,
-            FailingMachine,
-            BrokenLinks,
-            WrongMtu,
-            clock,
-        ]);
-    }
-    pick(random, &faults)
 }

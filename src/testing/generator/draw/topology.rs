@@ -1,5 +1,6 @@
 //! Draws the queues and the clients of a plan.
 
+use super::faults::CHURN;
 use super::{Focus, Mix, pick, position, settings};
 use crate::plan::{MIB, Plan, Profile, Protocol, Publishing, Queue, Role, User};
 use fairlead_journal::backend::simulated::Random;
@@ -15,8 +16,12 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
     let has_dead_letters = enabled.iter().any(|it| it.name.starts_with("x-dead-letter-"));
     let is_wide = !has_dead_letters && random.one_in(15);
     let count = if is_wide { WIDE } else { 1 + random.below(3) as usize };
-    let (first, has_topics, has_streams) =
-        (position(random, NAMES.len()), random.one_in(2), mix.has(Focus::Streams, 50, random));
+    let has_loop = mix.focuses.contains(&Focus::RetryLoop);
+    let (first, has_topics, has_streams) = (
+        position(random, NAMES.len()),
+        mix.has(Focus::Delays, 2, random),
+        mix.has(Focus::Streams, 50, random),
+    );
     for number in 0..count {
         let mut arguments = settings::draw(enabled, number, |_| true, random);
         // It then gets its settings from policies and updates.
@@ -31,12 +36,21 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
             .map_or(number.to_string(), |_| NAMES[(first + number) % NAMES.len()].to_owned());
         let pattern = if is_wide { Some("#") } else { has_topics.then(|| pick(random, &PATTERNS)) };
         let (node, pattern) = (position(random, plan.nodes), pattern.map(str::to_owned));
-        plan.queues.push(Queue { name, node, arguments, pattern, ..Queue::default() });
+        let is_auto_delete = !arguments.contains_key("x-queue-type") && random.one_in(20);
+        plan.queues.push(Queue { name, node, arguments, pattern, is_auto_delete, ..Queue::default() });
     }
     for source in (0..count).filter(|_| has_dead_letters) {
-        add_dead_letter_queues(plan, source, random);
+        add_dead_letter_queues(plan, source, has_loop && source == 0, random);
     }
-    if mix.focuses.contains(&Focus::FullTarget) && !plan.queues[0].is_stream() {
+    if has_loop && !plan.queues[0].is_stream() {
+        plan.queues[0]
+            .arguments
+            .insert(settings::EXCHANGE.to_owned(), json!(settings::dead_letter_exchange(0)));
+    }
+    if random.one_in(15) {
+        plan.queues.push(Queue { name: CHURN.to_owned(), ..Queue::default() });
+    }
+    if mix.focuses.contains(&Focus::FullTarget) && !has_loop && !plan.queues[0].is_stream() {
         // The queue for the dead letters of the first queue follows the work queues.
         let overflow = pick(random, &["reject-publish", "reject-publish-dlx"]);
         plan.queues[count]
@@ -58,20 +72,25 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
     if [Focus::Failover, Focus::LocalQueues].iter().any(|it| mix.focuses.contains(it)) && random.one_in(2) {
         plan.clients.iter_mut().for_each(|client| client.node = client.node.max(1));
     }
-    if mix.focuses.contains(&Focus::Access) && plan.clients[0].session.is_none() && !random.one_in(3) {
+    if mix.focuses.contains(&Focus::Access) && !random.one_in(3) {
         plan.clients[0].user = User::Contractor;
     }
 }
 
-/// The first one may have settings, and then a second one takes its own dead letters.
-fn add_dead_letter_queues(plan: &mut Plan, source: usize, random: &mut Random) {
+/// The first one may have settings, and then a second one takes its own dead letters, unless it returns them.
+fn add_dead_letter_queues(plan: &mut Plan, source: usize, has_loop: bool, random: &mut Random) {
     let (first, is_routed_by_headers) = (plan.queues.len(), random.one_in(4));
     let mut queue = |name, source, random: &mut Random| {
         let (node, role) = (position(random, plan.nodes), Role::DeadLetters { source });
         plan.queues.push(Queue { name, node, role, is_routed_by_headers, ..Queue::default() });
     };
     queue(format!("dead.{source}"), source, random);
-    if random.one_in(2) {
+    if has_loop {
+        let route = settings::route_by_name(&plan.queues[source].name);
+        plan.queues[first].arguments =
+            [("x-message-ttl".to_owned(), json!(5_000))].into_iter().chain(route).collect();
+        plan.queues[first].is_retry_queue = true;
+    } else if random.one_in(2) {
         queue(format!("parked.{source}"), first, random);
         plan.queues[first].arguments = settings::for_dead_letters(first, random);
     }
@@ -81,14 +100,15 @@ fn add_dead_letter_queues(plan: &mut Plan, source: usize, random: &mut Random) {
 fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>) -> Profile {
     use Protocol::*;
     use User::*;
-    let is_device = mix.has(Focus::Mqtt, 10, random) && !random.one_in(4);
+    let is_device = mix.has(Focus::Mqtt, if mix.focuses.contains(&Focus::Access) { 3 } else { 10 }, random)
+        && !random.one_in(4);
     let protocol = if is_device { Mqtt } else { pick(random, &[Amqp091, Amqp091, Amqp010, Amqp10, Stomp]) };
     let safest = match protocol {
         Amqp10 => Publishing::Confirms,
         Mqtt => Publishing::ExactlyOnce,
         _ => Publishing::Transactions,
     };
-    let limited = [Contractor, Contractor, Contractor, Contractor, Reader, Reader, Stranger, Remote];
+    let limited = [Contractor, Contractor, Contractor, Contractor, Reader, Writer, Stranger, Remote];
     let user = if mix.has(Focus::Access, 10, random) && random.one_in(2) {
         pick(random, &limited)
     } else {
@@ -124,6 +144,7 @@ fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>
             pick(random, &[Publishing::Plain, Publishing::Confirms, safest])
         },
         has_heartbeats: random.one_in(2),
+        is_mqtt_3: protocol == Mqtt && random.one_in(4),
         has_will: session.is_some() && random.one_in(2),
     }
 }

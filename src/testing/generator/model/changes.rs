@@ -1,9 +1,9 @@
 //! The effects of an operator's actions. An action that is refused has none, and neither has a dry run.
 
 use super::queue::Promise;
-use super::{Address, Certainty, Connection, Entry, Model, Status};
+use super::{Certainty, Entry, Model, Removal, Status};
 use crate::os;
-use crate::plan::{Action, Condition};
+use crate::plan::{Action, Condition, Order, User};
 use crate::report::record;
 
 const EXCHANGE: &str = "x-dead-letter-exchange";
@@ -22,8 +22,9 @@ pub enum Answer {
 pub struct Preview {
     /// The most messages that would be lost or would expire.
     pub losses: u64,
-    /// The number of messages that had been published when it was answered.
-    pub messages: usize,
+    pub began: u64,
+    /// When it was answered.
+    pub at: u64,
 }
 
 /// An action that waits for its answer, with the state before it.
@@ -46,8 +47,7 @@ impl Model {
     /// Allows what clients may see before the operator has the answer.
     pub fn begin_change<'a>(
         &mut self,
-        queue: usize,
-        action: &'a Action,
+        &Order { queue, ref action, user, .. }: &'a Order,
         preview: Option<Preview>,
     ) -> Change<'a> {
         // A preview announces only the losses that its change adds.
@@ -67,12 +67,22 @@ impl Model {
         state.is_changing = true;
         match action {
             Action::Bind | Action::Unbind => self.doubt_binding(queue),
-            Action::Bridge => state.is_bridged = true,
+            Action::Bridge => {
+                state.is_bridged = true;
+                state.has_other_bridge |= user != User::Contractor;
+            }
             Action::Get => state.gets += 1,
             Action::Replicate => state.is_moving = true,
             Action::Move => self.queues[source].was_moved = true,
             Action::Resume => state.paused_since = None,
-            Action::CloseConnections => self.connections.iter_mut().for_each(Connection::doubt),
+            Action::Rewind => state.acknowledged.clear(),
+            Action::CloseConnections if user == User::Administrator => {
+                let is_certain = self.is_undisturbed();
+                for connection in self.connections.iter_mut().filter(|it| it.profile.user == user) {
+                    is_certain.then(|| connection.spare());
+                    connection.doubt();
+                }
+            }
             _ => {}
         }
         Change {
@@ -94,7 +104,7 @@ impl Model {
         let state = &mut self.queues[queue];
         state.is_bound = Certainty::Maybe;
         for message in &mut self.messages {
-            let is_open = message.status == Status::Unknown || matches!(message.address, Address::Delayed(_));
+            let is_open = message.status == Status::Unknown || message.is_held();
             if is_open && message.address.topic().is_some_and(|key| state.matches(key)) {
                 match message.entry_mut(queue) {
                     Some(entry) => entry.excuse = Some(Entry::REBOUND),
@@ -107,11 +117,16 @@ impl Model {
     /// `losses` is what the response has reported.
     pub fn end_change(&mut self, change: Change<'_>, answer: Answer, losses: Option<u64>) {
         let (queue, messages, source) = (change.queue, self.messages.len(), self.source(change.queue));
+        let at = os::now();
         let (state, is_done) = (&mut self.queues[queue], answer == Answer::Done);
         state.is_changing = false;
         if answer != Answer::Refused && change.action.changes_settings() {
             let losses = change.preview.map(|preview| preview.losses).or(losses);
-            state.promise = change.known.zip(losses).map(|(messages, losses)| Promise { losses, messages });
+            state.promise = change.known.zip(losses).map(|(messages, losses)| Promise {
+                losses,
+                messages,
+                at: change.began,
+            });
         }
         match change.action {
             _ if answer == Answer::Refused => {
@@ -132,24 +147,52 @@ impl Model {
                 }
                 self.queues[queue].add_settings(settings);
             }
-            Action::Purge | Action::Discard if !is_done => self.begin_purge(queue),
-            Action::Purge | Action::Discard => {
-                // A confirmed purge spares the messages that have arrived after its preview.
-                let end = change.preview.map_or(messages, |preview| preview.messages);
-                self.excuse(Entry::PURGED, |number, _, queue| queue == source && number < end);
-                if *change.action == Action::Purge && change.preview.is_none() {
-                    self.note_purged(queue, &change.ready);
-                }
+            Action::Purge | Action::PurgeKey | Action::Discard | Action::DiscardKey => {
+                self.purge(&change, is_done)
+            }
+            Action::Take if !is_done => self.purge(&change, false),
+            Action::Reject if !is_done => state.has_unseen_rejections = true,
+            Action::Delete if is_done => {
+                (state.may_be_gone, state.deleted_at) = (true, Some(at));
+                self.note_purged(queue, &change.ready);
             }
             Action::DeleteIf(condition) if is_done => self.delete_if(*condition, &change),
             Action::Delete | Action::DeleteIf(_) => state.may_be_gone = true,
             Action::Bind if is_done => state.is_bound = Certainty::Yes,
             Action::Unbind if is_done => state.is_bound = Certainty::No,
             Action::Pause if is_done => _ = state.paused_since.get_or_insert(messages),
-            Action::Bridge if queue != source => self.queues[source].retries += 1,
-            Action::Retry | Action::Move => self.queues[source].retries += 1,
+            Action::Bridge | Action::RestartBridge | Action::ResumeBridge if queue != source => {
+                self.queues[source].retries += 1
+            }
+            Action::Retry | Action::Move | Action::Edit => self.queues[source].retries += 1,
             _ => {}
         }
+    }
+
+    fn purge(&mut self, change: &Change<'_>, is_done: bool) {
+        let key = matches!(change.action, Action::PurgeKey | Action::DiscardKey).then_some(0);
+        let position = self.begin_purge(change.queue, key, change.began);
+        // A confirmed purge spares the messages that have arrived after its preview.
+        let until = change.preview.map_or_else(os::now, |preview| preview.at);
+        let is_whole = *change.action == Action::Purge && change.preview.is_none();
+        if is_done {
+            self.end_purge((change.queue, position), until, if is_whole { &change.ready } else { &[] });
+        }
+    }
+
+    /// Notes that a client declares a deleted queue again, which has none of its bindings.
+    pub fn begin_declaration(&mut self, queue: usize) {
+        self.doubt_binding(queue);
+        self.queues[queue].last_used = os::now();
+    }
+
+    /// Notes that the queue and its bindings exist again.
+    pub fn end_declaration(&mut self, queue: usize) {
+        let (state, now) = (&mut self.queues[queue], os::now());
+        state.removals.push(Removal { began: 0, until: now, key: None, deleted_at: state.deleted_at.take() });
+        (state.may_be_gone, state.paused_since, state.promise) = (false, None, None);
+        let has_route = state.queue.arguments.contains_key(EXCHANGE);
+        self.change_route(queue, 0, has_route);
     }
 
     /// A conditional deletion has succeeded, so its condition must have held.

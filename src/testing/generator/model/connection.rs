@@ -10,6 +10,10 @@ pub struct Connection {
     pub doubted_at: Option<u64>,
     pub has_opened: bool,
     pub has_ended: bool,
+    /// Whether its client has begun to end it as the protocol says.
+    pub has_said_goodbye: bool,
+    /// Whether it ends for a reason that is no failure of its deliveries.
+    pub is_spared: bool,
     pub has_published: bool,
     pub is_blocked: bool,
     pub leaked_channels: u64,
@@ -26,6 +30,9 @@ pub struct Consumer {
     pub settling: Settling,
     /// Whether the broker has accepted it, and has not cancelled it.
     pub is_active: bool,
+    pub is_selective: bool,
+    /// Whether the broker must refuse it.
+    pub is_forbidden: bool,
     pub reader: Option<Reader>,
 }
 
@@ -35,11 +42,13 @@ pub struct Reader {
     pub start: Start,
     pub next: Option<u64>,
     pub count: u64,
+    /// Whether a delivery that it has not settled holds the stored offset back.
+    pub is_held: bool,
 }
 
 impl Consumer {
     pub fn new(queue: usize, settling: Settling, reader: Option<Reader>) -> Consumer {
-        Consumer { queue, settling, is_active: false, reader }
+        Consumer { queue, settling, is_active: false, is_selective: false, is_forbidden: false, reader }
     }
 }
 
@@ -50,6 +59,8 @@ impl Connection {
             doubted_at: is_doubtful.then(os::now),
             has_opened: false,
             has_ended: false,
+            has_said_goodbye: false,
+            is_spared: false,
             has_published: false,
             is_blocked: false,
             leaked_channels: 0,
@@ -69,6 +80,13 @@ impl Connection {
     }
 
     pub fn doubt(&mut self) {
-        self.doubted_at.get_or_insert_with(os::now);
+        if !self.has_ended {
+            self.doubted_at.get_or_insert_with(os::now);
+        }
+    }
+
+    /// Notes that the broker or its node ends it, unless an error of the client may have done that already.
+    pub fn spare(&mut self) {
+        self.is_spared |= !self.is_doubtful() && !self.has_published;
     }
 }

@@ -26,6 +26,11 @@ impl Model {
         self.connections.iter_mut().filter(|it| it.profile.node == node).for_each(Connection::doubt);
     }
 
+    /// Notes that the deliveries of a node's clients return without having failed.
+    pub fn spare_node(&mut self, node: usize) {
+        self.connections.iter_mut().filter(|it| it.profile.node == node).for_each(Connection::spare);
+    }
+
     pub fn pause_consumers(&mut self, node: usize) {
         for queue in 0..self.queues.len() {
             let is_there = self.consumers(queue).any(|(it, _)| self.connections[it].profile.node == node);
@@ -35,7 +40,7 @@ impl Model {
 
     /// Whether the broker has certainly stored the settlement of a delivery. It does not read from a blocked publisher.
     pub fn is_heard(&self, delivery: &Delivery) -> bool {
-        let (connection, end) = (&self.connections[delivery.connection], delivery.at + TOLERANCE);
+        let (connection, end) = (&self.connections[delivery.connection], delivery.settled_at + TOLERANCE);
         !connection.has_published
             && connection.doubted_at.unwrap_or_else(os::now) > end
             && self.faults.iter().all(|fault| fault.start > end || fault.end < delivery.at)
@@ -73,7 +78,7 @@ impl Model {
         self.excuse("lost with its node", |_, message, queue| is_hit[queue] && message.sent_at <= died_at);
         for state in self.queues.iter_mut().filter(|it| it.queue.is_local() && it.queue.node == node) {
             state.may_be_gone |= !redeclares;
-            state.paused_since = None;
+            (state.paused_since, state.is_moving) = (None, true);
         }
     }
 

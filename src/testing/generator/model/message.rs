@@ -27,6 +27,8 @@ pub struct Message {
     pub connection: usize,
     pub address: Address,
     pub size: u64,
+    pub padding: u64,
+    pub priority: u8,
     pub key: u64,
     pub is_persistent: bool,
     pub sent_at: u64,
@@ -59,6 +61,21 @@ impl Address {
 }
 
 impl Message {
+    /// The bytes that its publisher has chosen.
+    pub fn bytes(&self) -> u64 {
+        self.size + self.padding
+    }
+
+    /// Whether it is routed only when it is due.
+    pub fn is_held(&self) -> bool {
+        matches!(self.address, Address::Delayed(_)) || (self.is_retained && self.delay > 0)
+    }
+
+    /// Whether the broker had confirmed it before this time.
+    pub fn is_confirmed_before(&self, time: u64) -> bool {
+        self.status == Status::Confirmed && self.confirmed_at.is_some_and(|at| at < time)
+    }
+
     pub fn delay_header(&self) -> &'static str {
         if matches!(self.address, Address::Delayed(_)) { "x-delay" } else { "x-opt-delivery-delay" }
     }
@@ -91,7 +108,6 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub const PURGED: &str = "purged";
     pub const REBOUND: &str = "published while a binding changed";
 
     pub fn new(queue: usize, excuse: Option<&'static str>) -> Entry {
@@ -111,20 +127,22 @@ impl Entry {
 pub struct Delivery {
     pub connection: usize,
     pub at: u64,
+    /// When its client has decided the outcome.
+    pub settled_at: u64,
     pub is_flagged: bool,
     /// The entry's queue, or one for its dead letters.
     pub queue: usize,
     pub outcome: Outcome,
 }
 
-/// A delivery to a worker.
+/// A delivery that its client settles later.
 #[derive(Clone, Copy, Debug)]
 pub struct Job {
     pub message: usize,
     /// The queue of its entry, and its position among the deliveries of that.
     pub queue: usize,
     pub delivery: usize,
-    /// The message that the worker has published for it.
+    /// The message that a worker has published for it.
     pub result: usize,
 }
 

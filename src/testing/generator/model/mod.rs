@@ -3,6 +3,7 @@
 //! - `message`: a message, and its entry in each queue.
 //! - `queue`: a queue, with all settings that it may have had.
 //! - `connection`: a connection and its consumers.
+//! - `rights`: what each user may do.
 //! - `faults`: what faults allow.
 //! - `changes`: the effects of an operator's actions.
 
@@ -11,12 +12,15 @@ mod connection;
 mod faults;
 mod message;
 mod queue;
+mod rights;
 
 pub use changes::{Answer, LIMITS, Preview};
 pub use connection::{Connection, Consumer, Reader};
 pub use message::{Address, Delivery, Entry, Job, Message, Outcome, Status};
-pub use queue::{Certainty, QueueState};
+pub use queue::{Certainty, QueueState, Removal};
+pub use rights::{Revoked, Right};
 
+use crate::os;
 use crate::plan::{Batch, DELAYED_EXCHANGE, Profile, Protocol, Publishing, Role, User};
 use std::ops::Range;
 
@@ -35,14 +39,7 @@ pub struct Model {
     /// The number of a message is its position.
     pub messages: Vec<Message>,
     pub connections: Vec<Connection>,
-    /// Whether the revocation for [`User::Contractor`] has been answered. `None` until it is requested.
-    pub revocation: Option<bool>,
-    /// Whether the cluster has committed the revocation. A node that is cut off may not know it yet.
-    pub is_revocation_committed: bool,
-    /// Whether the contractor still has an entry for the virtual host.
-    pub keeps_entry: bool,
-    /// The number of messages that were sent before the revocation was answered.
-    pub sent_before_revocation: usize,
+    pub revoked: Option<Revoked>,
     /// The node whose connections may end, until its fault does.
     pub doubted_node: Option<usize>,
     /// Whether a single broker has crashed.
@@ -67,18 +64,12 @@ pub struct Model {
 
 impl Model {
     pub fn new(is_cluster: bool) -> Model {
-        Model { is_cluster, keeps_entry: true, ..Model::default() }
+        Model { is_cluster, ..Model::default() }
     }
 
     pub fn connect(&mut self, profile: Profile) -> usize {
         self.connections.push(Connection::new(profile, self.doubted_node == Some(profile.node)));
         self.connections.len() - 1
-    }
-
-    /// Whether the user certainly has no permissions.
-    pub fn is_revoked(&self, user: User) -> bool {
-        matches!(user, User::Stranger | User::Remote)
-            || (user == User::Contractor && self.revocation == Some(true))
     }
 
     /// The queue to which the messages of this one were published.
@@ -92,6 +83,11 @@ impl Model {
 
     pub fn dead_letter_queue(&self, source: usize) -> Option<usize> {
         self.queues.iter().position(|it| it.queue.role == Role::DeadLetters { source })
+    }
+
+    /// Whether the dead letters of a queue may return to it by themselves.
+    pub fn has_retry_loop(&self, queue: usize) -> bool {
+        self.chain(queue).any(|it| self.queues[it].queue.is_retry_queue)
     }
 
     /// A queue, and those that take its dead letters one after the other.
@@ -111,9 +107,9 @@ impl Model {
 
     /// Adds the next message of a batch, and returns its number.
     pub fn publish(&mut self, connection: usize, batch: &Batch, address: Address, now: u64) -> usize {
-        let (number, Profile { user, protocol, publishing, .. }) =
+        let (number, Profile { user, protocol, publishing, is_mqtt_3, .. }) =
             (self.messages.len(), self.connections[connection].profile);
-        let status = if user == User::Reader || self.is_revoked(user) {
+        let status = if self.forbids_publish(user, &address) {
             Status::Void("its publisher had no permission")
         } else if address == Address::MissingExchange {
             Status::Void("its exchange does not exist")
@@ -127,15 +123,25 @@ impl Model {
                 _ => Certainty::No,
             };
             let excuse = (is_routed == Certainty::Maybe).then_some(Entry::REBOUND);
-            (is_routed != Certainty::No)
-                .then(|| Entry::new(queue, excuse.or((state.open_purges > 0).then_some(Entry::PURGED))))
+            (is_routed != Certainty::No).then(|| Entry::new(queue, excuse))
         });
         let entries = entries.collect();
+        let batch = if is_mqtt_3 {
+            &Batch { padding: 0, delay: 0, time_to_live: 0, keys: 0, ..batch.clone() }
+        } else {
+            batch
+        };
         self.connections[connection].has_published = true;
         self.messages.push(Message {
             connection,
             address,
             size: batch.size,
+            padding: batch.padding,
+            priority: if batch.has_priorities && protocol != Protocol::Mqtt {
+                (number % 10) as u8
+            } else {
+                0
+            },
             key: if batch.keys == 0 { 1_000 + number as u64 } else { number as u64 % batch.keys },
             is_persistent: if protocol == Protocol::Mqtt {
                 publishing != Publishing::Plain
@@ -154,10 +160,34 @@ impl Model {
         number
     }
 
-    /// Changes the outcome of a delivery to a worker.
+    pub fn set_status(&mut self, numbers: &[usize], status: Status) {
+        for number in numbers {
+            self.messages[*number].accept(status);
+            self.messages[*number].confirmed_at = (status == Status::Confirmed).then(os::now);
+        }
+    }
+
+    /// Changes the outcome of a delivery.
     pub fn settle(&mut self, job: Job, outcome: Outcome) {
         let entry = self.messages[job.message].entry_mut(job.queue);
-        entry.into_iter().for_each(|it| it.deliveries[job.delivery].outcome = outcome);
+        if let Some(delivery) = entry.map(|it| &mut it.deliveries[job.delivery]) {
+            (delivery.outcome, delivery.settled_at) = (outcome, os::now());
+        }
+    }
+
+    /// Adds a delivery from a queue, unless the message was not routed to it.
+    pub fn deliver(&mut self, number: usize, delivery: Delivery) -> Option<Job> {
+        let queue = self.source(delivery.queue);
+        let deliveries = &mut self.messages[number].entry_mut(queue)?.deliveries;
+        deliveries.push(delivery);
+        Some(Job { message: number, queue, delivery: deliveries.len() - 1, result: number })
+    }
+
+    /// Adds the connection of a request over HTTP. Its answer leaves no doubt.
+    pub fn connect_briefly(&mut self, user: User, node: usize) -> usize {
+        let connection = self.connect(Profile { user, ..Profile::administrator(node) });
+        self.connections[connection].has_ended = true;
+        connection
     }
 
     /// The messages that were routed to a queue, with their numbers.
@@ -177,24 +207,23 @@ impl Model {
         }
     }
 
-    /// Notes that a purge may remove any message of the queue, until [`Model::end_purge`].
-    pub fn begin_purge(&mut self, queue: usize) {
-        let source = self.source(queue);
-        self.queues[source].open_purges += 1;
-        self.excuse(Entry::PURGED, |_, _, queue| queue == source);
+    /// Notes that a purge may remove any message of the queue, until [`Model::end_purge`]. Returns its position.
+    pub fn begin_purge(&mut self, queue: usize, key: Option<u64>, began: u64) -> usize {
+        let removals = &mut self.queues[queue].removals;
+        removals.push(Removal { began, until: u64::MAX, key, deleted_at: None });
+        removals.len() - 1
+    }
+
+    /// `ready` is what [`Model::ready`] has returned before the purge, if it removes all of these.
+    pub fn end_purge(&mut self, (queue, position): (usize, usize), until: u64, ready: &[usize]) {
+        self.queues[queue].removals[position].until = until;
+        self.note_purged(queue, ready);
     }
 
     /// The messages that a purge removes, if the queue has no consumers and no dead letters.
     pub fn ready(&self, queue: usize) -> Vec<usize> {
         let is_ready = |it: &Message| it.status == Status::Confirmed && it.delay == 0;
         self.entries(queue).filter(|(_, message, _)| is_ready(message)).map(|(number, ..)| number).collect()
-    }
-
-    /// `ready` is what [`Model::ready`] has returned before the purge.
-    pub fn end_purge(&mut self, queue: usize, ready: &[usize]) {
-        let source = self.source(queue);
-        self.queues[source].open_purges -= 1;
-        self.note_purged(queue, ready);
     }
 
     fn note_purged(&mut self, queue: usize, ready: &[usize]) {
@@ -252,7 +281,7 @@ impl Model {
         let all = self.connections.iter().enumerate();
         let all =
             all.flat_map(|(number, connection)| connection.consumers.iter().map(move |it| (number, it)));
-        all.filter(move |(_, consumer)| consumer.queue == queue)
+        all.filter(move |(_, consumer)| consumer.queue == queue && !consumer.is_forbidden)
     }
 
     /// The consumers of a queue that are certainly there, with their connections.
@@ -264,25 +293,34 @@ impl Model {
     /// Whether a queue has a consumer that will stay, unless a step or a fault ends it.
     pub fn has_steady_consumer(&self, queue: usize) -> bool {
         let is_steady = |it: &Connection| {
-            let is_kept =
-                |state: &QueueState| !state.may_be_gone && !state.may_time_out() && !state.is_moving;
             it.profile.user == User::Administrator
                 && !it.has_published
-                && it.consumers.iter().all(|it| is_kept(&self.queues[it.queue]) && !it.settling.is_worker())
+                && it
+                    .consumers
+                    .iter()
+                    .all(|it| self.queues[it.queue].keeps_consumers() && !it.settling.is_worker())
         };
         self.doubted_node.is_none() && self.consumers(queue).any(|(it, _)| is_steady(&self.connections[it]))
     }
 
-    /// Lets unused queues expire.
+    /// Lets unused queues end.
     pub fn pass_time(&mut self, now: u64) {
         for number in 0..self.queues.len() {
-            let Some(expires) = self.queues[number].least("x-expires") else { continue };
-            // The broker ends a consumer for a timeout before its client knows.
-            if self.consumers(number).next().is_some() && !self.queues[number].may_time_out() {
-                self.queues[number].last_used = now;
+            let state = &self.queues[number];
+            let (expires, is_auto_delete) = (state.least("x-expires"), state.queue.is_auto_delete);
+            if expires.is_none() && !is_auto_delete {
+                continue;
             }
+            // The broker ends a consumer for a timeout before its client knows.
+            let is_used = self.consumers(number).next().is_some() && !state.may_time_out();
+            let is_left = is_auto_delete
+                && (!is_used || state.is_moving)
+                && (state.is_bridged || self.all_consumers(number).next().is_some());
             let state = &mut self.queues[number];
-            state.may_be_gone |= now - state.last_used + TOLERANCE >= expires;
+            if is_used {
+                state.last_used = now;
+            }
+            state.may_be_gone |= is_left || expires.is_some_and(|it| now - state.last_used + TOLERANCE >= it);
         }
     }
 }

@@ -20,6 +20,19 @@ pub struct Promise {
     pub losses: u64,
     /// The number of messages that had been published before the change.
     pub messages: usize,
+    pub at: u64,
+}
+
+/// A purge or a deletion, which may have removed the messages that the queue had.
+#[derive(Clone, Copy, Debug)]
+pub struct Removal {
+    pub began: u64,
+    /// Later messages are safe. It is `u64::MAX` while the broker may still carry the removal out.
+    pub until: u64,
+    /// The only key that it removes.
+    pub key: Option<u64>,
+    /// If the queue itself was missing until the end: since when. A purge spares what consumers hold.
+    pub deleted_at: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -28,6 +41,9 @@ pub struct QueueState {
     pub is_declared: bool,
     /// Whether it may have been deleted, or has been unused for long enough to expire.
     pub may_be_gone: bool,
+    /// When an operator's deletion was answered, unless the queue has been declared again.
+    pub deleted_at: Option<u64>,
+    pub removals: Vec<Removal>,
     /// If an operator has deleted it on the condition that it has no messages: when that began, and whether any message
     /// would have prevented it, or only a dead letter for certain.
     pub empty_at: Option<(u64, bool)>,
@@ -42,10 +58,14 @@ pub struct QueueState {
     pub retries: usize,
     /// Whether an operator may have moved messages into it.
     pub was_moved: bool,
-    /// Whether it may move into a group at any time, which closes the connections of its consumers.
+    /// Whether it may move into a group or to another node at any time, which closes the connections of its consumers.
     pub is_moving: bool,
     /// How often an operator has got messages and requeued them.
     pub gets: u64,
+    /// Whether an operator may have rejected messages that the model has not seen.
+    pub has_unseen_rejections: bool,
+    /// Whether a user other than the contractor may have created its bridge.
+    pub has_other_bridge: bool,
     /// Whether a bridge may have moved its messages to the queue for its dead letters.
     pub is_bridged: bool,
     /// The messages of a stream by their offsets.
@@ -62,8 +82,6 @@ pub struct QueueState {
     /// Whether its arguments and its policy certainly name a dead-letter exchange.
     pub(super) routes: [bool; 2],
     pub(super) last_used: u64,
-    /// The purges that the broker may still carry out.
-    pub(super) open_purges: u32,
     history: Vec<(String, Value)>,
 }
 
@@ -73,6 +91,8 @@ impl QueueState {
         QueueState {
             is_declared: false,
             may_be_gone: false,
+            deleted_at: None,
+            removals: Vec::new(),
             empty_at: None,
             is_changing: false,
             is_bound: Certainty::No,
@@ -82,6 +102,8 @@ impl QueueState {
             was_moved: false,
             is_moving: false,
             gets: 0,
+            has_unseen_rejections: false,
+            has_other_bridge: false,
             is_bridged: false,
             offsets: BTreeMap::new(),
             stored_offset: 0,
@@ -91,7 +113,6 @@ impl QueueState {
             had_paused_consumer: false,
             routes: [has_route, false],
             last_used: now,
-            open_purges: 0,
             history: queue.arguments.clone().into_iter().collect(),
             queue,
         }
@@ -125,6 +146,16 @@ impl QueueState {
 
     pub fn is_stream(&self) -> bool {
         self.queue.is_stream()
+    }
+
+    /// Whether it may be missing now, or may have been missing earlier.
+    pub fn may_have_gone(&self) -> bool {
+        self.may_be_gone || self.removals.iter().any(|it| it.deleted_at.is_some())
+    }
+
+    /// Whether nothing that the plan does to it ends its consumers.
+    pub fn keeps_consumers(&self) -> bool {
+        !self.may_have_gone() && !self.may_time_out() && !self.is_moving && !self.is_changing
     }
 
     pub fn may_drop_head(&self) -> bool {

@@ -2,56 +2,73 @@
 //! without permission is void, which `fate` checks.
 
 use crate::client::Task;
-use crate::model::Model;
-use crate::plan::{Action, Order, User};
+use crate::model::{Model, Right};
+use crate::plan::{Action, Order, Profile, Revocation, User};
 use crate::report::{Checked, violation};
 
-pub fn check_success(task: &Task, was_revoked: bool) -> Checked {
-    if was_revoked
-        && matches!(task, Task::Consume { .. } | Task::Read { .. } | Task::Get { .. } | Task::Purge(_))
-    {
-        return violation("access: a request succeeds after a revocation", format_args!("{task:?}"));
+pub fn check_success(task: &Task, is_forbidden: bool) -> Checked {
+    if is_forbidden {
+        return violation("access: a request succeeds without a permission", format_args!("{task:?}"));
     }
     Ok(())
 }
 
-/// The reader has the tag `management`, and may read every queue. The contractor has the tag `policymaker`.
-pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
-    let is_permitted = match (order.user, &order.action) {
-        (User::Administrator, _) => true,
-        (User::Reader, action) => {
-            matches!(action, Action::Purge | Action::Discard | Action::Browse | Action::Get)
-        }
-        (_, Action::SetPolicy { is_operator: true, .. } | Action::DeletePolicy { is_operator: true }) => {
-            false
-        }
-        (_, Action::CloseConnections | Action::Replicate) => false,
+fn only_reads(action: &Action) -> bool {
+    use Action::*;
+    matches!(
+        action,
+        Purge | PurgeKey | Discard | DiscardKey | Browse | Summary | Rewind | Get | Take | Reject
+    )
+}
+
+/// The contractor has the tag `policymaker`. `None` says that the manual allows either answer.
+fn is_permitted_to_contractor(model: &Model, action: &Action) -> Option<bool> {
+    use Action::*;
+    let Some(revoked) = model.revoked else { return Some(true) };
+    let is_whole = revoked.kind.takes(Right::Write);
+    let keeps_entry = !is_whole || revoked.kind == Revocation::EmptyPatterns;
+    let is_metadata = action.changes_settings() || matches!(action, Delete | Unbind | Pause);
+    match action {
         // A policymaker needs only an entry for the virtual host.
-        (User::Contractor, Action::SetPolicy { .. } | Action::DeletePolicy { .. }) if model.keeps_entry => {
-            true
-        }
+        SetPolicy { .. } | DeletePolicy { .. } if keeps_entry => Some(true),
+        Bridge | PauseBridge | ResumeBridge | RestartBridge | DeleteBridge if keeps_entry => None,
         // Even a node that is cut off accepts no change of the cluster metadata by outdated permissions.
-        (User::Contractor, action)
-            if model.is_revocation_committed
-                && (action.changes_settings()
-                    || matches!(action, Action::Delete | Action::Unbind | Action::Pause)) =>
-        {
-            false
-        }
-        (User::Contractor, _) if model.revocation == Some(false) => return Ok(()),
-        (user, _) => !model.is_revoked(user),
-    };
+        _ if is_whole && is_metadata && revoked.is_committed => Some(false),
+        _ if revoked.known_since.is_none() => None,
+        _ if is_whole => Some(false),
+        Bind => Some(false),
+        Retry | Move | Edit | Deliver | Unbind if revoked.kind.takes(Right::Read) => Some(false),
+        _ if only_reads(action) => Some(!revoked.kind.takes(Right::Read)),
+        _ => None,
+    }
+}
+
+fn is_permitted(model: &Model, Order { user, queue, action, .. }: &Order) -> Option<bool> {
+    use Action::*;
+    let may_be_reserved = !matches!(action, Browse | Summary | SetPolicy { .. } | DeletePolicy { .. });
+    match (user, action) {
+        (User::Administrator, _) => Some(true),
+        _ if may_be_reserved && model.is_reserved(*user, *queue) => Some(false),
+        (_, SetPolicy { is_operator: true, .. } | DeletePolicy { is_operator: true }) => Some(false),
+        (_, CloseConnections | Replicate) => Some(false),
+        (User::Contractor, _) => is_permitted_to_contractor(model, action),
+        (User::Reader, _) => Some(only_reads(action)),
+        (User::Writer | User::Stranger | User::Remote, _) => Some(false),
+    }
+}
+
+pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
     let detail = format_args!("{status} for {order:?}");
-    match status {
-        200..300 if !is_permitted => violation("access: an action succeeds without a permission", detail),
-        401 | 403 if is_permitted => violation("access: a permitted action is forbidden", detail),
-        500 => violation("progress: an action causes an internal error", detail),
+    match (status, is_permitted(model, order)) {
+        (200..300, Some(false)) => violation("access: an action succeeds without a permission", detail),
+        (401 | 403, Some(true)) => violation("access: a permitted action is forbidden", detail),
+        (500, _) => violation("progress: an action causes an internal error", detail),
         _ => Ok(()),
     }
 }
 
-pub fn check_delivery(model: &Model, user: User, message: usize) -> Checked {
-    if model.is_revoked(user) && message >= model.sent_before_revocation {
+pub fn check_delivery(model: &Model, profile: Profile, message: usize) -> Checked {
+    if model.first_forbidden(profile).is_some_and(|first| message >= first) {
         return violation(
             "access: a consumer continues after a revocation",
             format_args!("message {message}"),
@@ -60,9 +77,15 @@ pub fn check_delivery(model: &Model, user: User, message: usize) -> Checked {
     Ok(())
 }
 
-/// Any refusal for lack of resources or of a node is accepted, because the client is told of it.
-pub fn check_refusal(model: &Model, user: User, code: Option<u16>, text: &str) -> Checked {
-    let is_limited = user != User::Administrator && (user != User::Contractor || model.revocation.is_some());
+/// `is_forbidden` says that the client waits for a request that must fail.
+pub fn check_refusal(
+    model: &Model,
+    (user, is_forbidden): (User, bool),
+    code: Option<u16>,
+    text: &str,
+) -> Checked {
+    let is_limited = is_forbidden
+        || (user != User::Administrator && (user != User::Contractor || model.revoked.is_some()));
     match code {
         Some(403 | 530) if !is_limited => violation("access: a permitted request is forbidden", text),
         Some(501..=505) if user != User::Remote => {

@@ -3,7 +3,7 @@
 
 use super::reasons::Reasons;
 use crate::client::Client;
-use crate::model::{Address, Entry, Message, Model, Outcome, Status, TOLERANCE};
+use crate::model::{Entry, Message, Model, Outcome, Status, TOLERANCE};
 use crate::plan::Role;
 use crate::report::{Checked, reach, record};
 use crate::world::World;
@@ -18,7 +18,10 @@ fn has_left(reasons: &Reasons<'_>, message: &Message, entry: &Entry) -> bool {
         matches!(it.outcome, Outcome::Consumed | Outcome::Rejected) && reasons.model.is_heard(it)
     });
     entry.is_purged
-        || (is_settled && reasons.state.retries == 0 && !reasons.state.may_time_out())
+        || (is_settled
+            && reasons.state.retries == 0
+            && !reasons.state.may_time_out()
+            && !reasons.state.is_moving)
         || reasons.has_expired(message, entry, reasons.now)
 }
 
@@ -34,7 +37,9 @@ fn expect(model: &Model, queue: usize, now: u64) -> RangeInclusive<u64> {
             continue;
         }
         most += u64::from(!has_left(&reasons, message, entry));
-        let may_wait = message.delay > 0 || (state.has("x-delayed-retry-min") && reasons.failures(entry) > 0);
+        let is_due = message.is_confirmed_before(now.saturating_sub(message.delay + TOLERANCE));
+        let may_wait = (message.delay > 0 && !is_due)
+            || (state.has("x-delayed-retry-min") && reasons.may_be_delivered(entry));
         let is_there = message.status == Status::Confirmed
             && !may_wait
             && !entry.is_consumed()
@@ -58,10 +63,10 @@ fn least_delayed(model: &Model, queue: usize, now: u64) -> u64 {
     let waits = |(number, message, entry): &(usize, &Message, &Entry)| {
         now + TOLERANCE < message.sent_at + message.delay
             && message.status.is_accepted()
-            && !matches!(message.address, Address::Delayed(_))
+            && !message.is_held()
             && reasons.discard(*number, message, entry).is_none()
     };
-    if reasons.state.may_be_gone { 0 } else { model.entries(queue).filter(waits).count() as u64 }
+    if reasons.state.may_have_gone() { 0 } else { model.entries(queue).filter(waits).count() as u64 }
 }
 
 /// Compares the queues with the model, if nothing is under way.

@@ -2,7 +2,7 @@
 
 use super::jobs;
 use super::reasons::Reasons;
-use crate::model::{Address, Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
+use crate::model::{Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
 use crate::plan::Publishing;
 use crate::report::{reach, record};
 use serde_json::Value;
@@ -39,7 +39,7 @@ fn must_exist(state: &QueueState) -> bool {
 
 /// The broker cancels a consumer only if its queue has gone, or for a timeout.
 pub fn check_cancellation(model: &Model, queue: usize) {
-    if must_exist(&model.queues[queue]) && !model.queues[queue].may_time_out() {
+    if model.queues[queue].keeps_consumers() {
         record(describe_loss(model, queue), format_args!("a consumer of queue {queue} is cancelled"));
     }
 }
@@ -55,8 +55,11 @@ pub fn check_queues(model: &Model, listed: &[Value]) {
 
 /// The broker returns a message only if no queue is bound for it.
 pub fn check_return(model: &Model, number: usize) {
-    let mut entries = model.messages[number].entries.iter();
-    if let Some(entry) = entries.find(|it| it.excuse.is_none() && must_exist(&model.queues[it.queue])) {
+    let (mut entries, sent_at) = (model.messages[number].entries.iter(), model.messages[number].sent_at);
+    let was_there = |state: &QueueState| {
+        must_exist(state) && state.removals.iter().all(|it| it.deleted_at.is_none() || it.until < sent_at)
+    };
+    if let Some(entry) = entries.find(|it| it.excuse.is_none() && was_there(&model.queues[it.queue])) {
         record(describe_loss(model, entry.queue), format_args!("message {number} is returned"));
     }
 }
@@ -68,6 +71,8 @@ pub struct Losses {
     pub counted: u64,
     /// Those from before the last change of settings that a length limit or a time to live has removed.
     pub by_limits: u64,
+    /// Those that were waiting in its retry queue at the last change of that queue's settings, and have expired there.
+    pub in_retry_queue: u64,
 }
 
 fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> Result<(), &'static str> {
@@ -75,7 +80,7 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     // A crash or a failover can repeat the step from one queue to another, and each result is a new message.
     let has_moved = deliveries.iter().any(|it| it.queue != entry.queue)
         || state.retries > 0
-        || matches!(message.address, Address::Delayed(_))
+        || message.is_held()
         || message.is_retained;
     // A queue delivers before its disk has the message, and an MQTT client repeats what was not confirmed. Only a
     // subscriber with QoS 2 is spared that duplicate.
@@ -94,7 +99,7 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     let returns = |first: &Delivery| {
         first.outcome == Outcome::Consumed
             && model.is_heard(first)
-            && deliveries.last().is_some_and(|last| last.at > first.at + TOLERANCE)
+            && deliveries.last().is_some_and(|last| last.at > first.settled_at + TOLERANCE)
     };
     if chain.iter().any(|link| unflagged(link) > 1 + state.retries) {
         Err("fate: a duplicate is not flagged")
@@ -109,15 +114,9 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     }
 }
 
-/// Whether an entry may have passed from this queue to the next one until this time.
-fn may_pass(link: &Reasons<'_>, message: &Message, entry: &Entry, at: u64) -> bool {
-    link.state.is_bridged
-        || link.death(message, entry, at).is_some()
-        || (link.may_refuse_for_good() && link.state.dead_letters_refusals())
-}
-
-fn describe_early_death(chain: &[Reasons<'_>]) -> &'static str {
+fn describe_early_death(chain: &[Reasons<'_>], message: &Message) -> &'static str {
     match chain {
+        [first, ..] if first.is_bridge_forbidden(message) => "access: a bridge continues after a revocation",
         [first, ..] if first.model.has_wrong_clock => EARLY_EXPIRY,
         [source, target, ..] if source.state.is_bridged && target.state.dead_letters_refusals() => {
             "fate: a full queue dead-letters each attempt of a bridge"
@@ -131,19 +130,39 @@ fn check_deliveries(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     reach(format!("fate: {}", if first.queue == entry.queue { "delivered" } else { "dead letter" }));
     let has_reasons = |delivery: &Delivery| {
         let mut earlier = chain.iter().take_while(|link| link.queue != delivery.queue);
-        earlier.all(|link| may_pass(link, message, entry, delivery.at))
+        earlier.all(|link| link.may_pass(message, entry, delivery.at))
     };
     if let Status::Void(reason) = message.status {
         Err(format!("fate: a message is delivered although {reason}"))
     } else if entry.is_purged {
         Err("fate: a purged message is delivered".to_owned())
     } else if !entry.deliveries.iter().all(has_reasons) {
-        Err(describe_early_death(chain).to_owned())
+        Err(describe_early_death(chain, message).to_owned())
     } else if chain.iter().any(|link| link.state.is_stream() || link.state.is_bridged) {
         Ok(())
     } else {
         Ok(check_duplicates(chain, message, entry)?)
     }
+}
+
+/// Whether a dead letter may be a cycle, or may be refused, when it returns to its first queue.
+fn may_end_in_loop(first: &Reasons<'_>, message: &Message, entry: &Entry) -> bool {
+    first.death(message, entry, first.now) != Some(Reasons::REJECTED)
+        || (first.may_be_full && first.state.may_reject())
+        || first.state.may_have_gone()
+}
+
+/// Whether a rejection had put an entry into the retry queue when that was last changed.
+fn has_awaited_change(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> bool {
+    let [first, second] = chain else { return false };
+    let last = entry.deliveries.last().zip(second.state.promise);
+    second.state.queue.is_retry_queue
+        && !may_end_in_loop(first, message, entry)
+        && !first.state.has_unseen_rejections
+        && last.is_some_and(|(it, promise)| {
+            it.outcome == Outcome::Rejected && first.model.is_heard(it) && it.settled_at + 20 < promise.at
+        })
+        && first.model.all_consumers(second.queue).count() <= 1
 }
 
 /// Follows an entry that no consumer has got. Returns the position in the chain at which it may have ended, and why.
@@ -158,8 +177,10 @@ fn explain(
         let death = link.death(message, entry, link.now);
         if let Some(reason) = link.discard(number, message, entry).or(death.filter(|_| !is_routed)) {
             return Ok((position, reason));
-        } else if !may_pass(link, message, entry, link.now) {
+        } else if !link.may_pass(message, entry, link.now) {
             break;
+        } else if link.state.queue.is_retry_queue && may_end_in_loop(&chain[0], message, entry) {
+            return Ok((position, "dropped in a retry loop"));
         }
         loss = "fate: a dead letter is lost";
     }
@@ -191,7 +212,7 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
         if entry.is_consumed() || !message.status.is_accepted() {
             continue;
         }
-        let reached = 1 + chain.iter().take_while(|link| may_pass(link, message, entry, now)).count();
+        let reached = 1 + chain.iter().take_while(|link| link.may_pass(message, entry, now)).count();
         if let Some(reason) = chain.iter().take(reached).find_map(|link| link.absence(message, entry)) {
             reach(format!("fate: {reason}"));
             continue;
@@ -202,8 +223,12 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
         match explain(&chain, (number, message, entry)) {
             Ok((position, reason)) => {
                 let is_by_limit = position == 0 && matches!(reason, "expired" | Reasons::LENGTH_LIMIT);
-                losses.by_limits +=
-                    u64::from(is_by_limit && is_plain && number < promised && chain[0].failures(entry) == 0);
+                losses.by_limits += u64::from(
+                    is_by_limit && is_plain && number < promised && !chain[0].may_be_delivered(entry),
+                );
+                losses.in_retry_queue += u64::from(
+                    position == 1 && reason == "expired" && has_awaited_change(&chain, message, entry),
+                );
                 reach(format!("fate: {reason}"));
             }
             Err(condition) => record(condition, detail),

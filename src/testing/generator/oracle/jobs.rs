@@ -15,7 +15,7 @@ fn has_returned(model: &Model, job: Job) -> bool {
         && !state.may_time_out()
         && !model.is_restored
         && !message.is_retained
-        && !matches!(message.address, Address::Delayed(_));
+        && !message.is_held();
     let deliveries = message.entry(job.queue).map_or(&[][..], |entry| &entry.deliveries[job.delivery..]);
     // A leader that is cut off can still deliver for a moment.
     let is_later = |at: u64| !model.has_failed_over || at > deliveries[0].at + 30_000;
@@ -29,8 +29,8 @@ pub fn check(model: &mut Model, now: u64) {
         let result = &model.messages[job.result];
         let Profile { protocol, publishing, .. } = model.connections[result.connection].profile;
         let transacts = publishing == Publishing::Transactions;
-        // In AMQP 0-10 and STOMP, a full queue ends the session. Only a single broker knows that at once.
-        let is_refusal_fatal = protocol != Protocol::Amqp091 && !model.is_cluster && model.is_undisturbed();
+        // In AMQP 0-10 and STOMP, any refusal ends the session. A single broker does not wait for its disk to settle.
+        let is_refusal_fatal = protocol != Protocol::Amqp091 && !model.has_crashed;
         if transacts && result.status == Status::Confirmed && has_returned(model, **job) {
             record("fate: a job returns after the commit of its acknowledgement", format_args!("{job:?}"));
         }

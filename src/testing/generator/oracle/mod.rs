@@ -1,8 +1,8 @@
-//! The oracles. `access`, `content`, `disk`, `memory`, `order` and `streams` judge each event, and `census` and `warnings` the state
-//! between two steps. The others run after the last step:
+//! The oracles. `access`, `content`, `disk`, `memory`, `order`, `service` and `streams` judge each event, `previews`
+//! each removal, and `census` and `warnings` the state between two steps. The others run after the last step:
 //!
 //! - `truth` judges the broker while the last fault and the stalled clients are still there.
-//! - `progress` then heals everything, lets `wills` judge the retained messages, and drains the queues.
+//! - `progress` then heals everything, lets `retained` judge the MQTT topics, and drains the queues.
 //! - `fate` accounts for every message, with the rules of `reasons` and `jobs`.
 //! - `reports` compares the losses with the broker's counts and previews.
 
@@ -14,10 +14,12 @@ pub mod fate;
 mod jobs;
 pub mod memory;
 pub mod order;
+pub mod previews;
 pub mod progress;
 mod reasons;
 pub mod reports;
+mod retained;
+pub mod service;
 pub mod streams;
 pub mod truth;
 pub mod warnings;
-mod wills;

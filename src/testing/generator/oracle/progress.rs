@@ -1,11 +1,13 @@
 //! Progress: when the faults end, publishers stop and consumers run, every queue drains, every client gets its answer,
 //! and every alarm ends.
 
+use super::retained;
 use super::truth::{self, Finding};
-use super::wills;
 use crate::client::{Client, Task};
 use crate::model::Status;
-use crate::plan::{Action, DELAYED_EXCHANGE, MIB, Order, Profile, Role, Settling, Start, User};
+use crate::plan::{
+    Action, DELAYED_EXCHANGE, MIB, Order, Profile, Publishing, Queue, Role, Settling, Start, User,
+};
 use crate::report::{Checked, record, violation};
 use crate::world::World;
 use serde_json::Value;
@@ -16,6 +18,8 @@ const RECOVERY: u64 = 60_000;
 const RETRY: u64 = 1_000;
 /// The longest delay that the oracle waits for, in milliseconds.
 const SHORT_DELAY: u64 = 10_000;
+/// Milliseconds within which a node that has returned completes its parts of decided transactions.
+const RESOLVED_AFTER: u64 = 9_000;
 
 const QUEUES: &str = "/api/queues?columns=name,state,messages_dlx,messages_unacknowledged";
 
@@ -24,7 +28,7 @@ const QUEUES: &str = "/api/queues?columns=name,state,messages_dlx,messages_unack
 fn calm_clients(world: &mut World) -> Checked {
     for client in &mut world.clients {
         client.check_unread(&world.model)?;
-        let is_harmless = !(client.is_stalled && world.model.is_revoked(client.profile.user))
+        let is_harmless = !(client.is_stalled && world.model.first_forbidden(client.profile).is_some())
             && client.connection().map(|it| &world.model.connections[it]).is_none_or(|it| {
                 let is_working = !it.is_doubtful() && !client.is_waiting();
                 it.consumers.iter().all(|consumer| consumer.settling == Settling::Automatic && is_working)
@@ -60,7 +64,12 @@ impl Drain {
     fn new(world: &mut World, queue: usize) -> Drain {
         world.model.forget_reads(queue);
         let node = world.healthy_node();
-        let consumer = world.add_client(Profile::for_queue(node, queue, &world.plan.queues[queue]), []);
+        // It repeats the unfinished publishes of the session's client, in that client's version.
+        let is_mqtt_3 = world.plan.clients.iter().any(|it| it.session == Some(queue) && it.is_mqtt_3);
+        let consumer = world.add_client(
+            Profile { is_mqtt_3, ..Profile::for_queue(node, queue, &world.plan.queues[queue]) },
+            [],
+        );
         Drain { queue, consumer, operator: world.add_client(Profile::administrator(node), []) }
     }
 
@@ -85,9 +94,10 @@ impl Drain {
         let (consumer, is_stream) =
             (&mut world.clients[self.consumer], world.model.queues[queue].is_stream());
         if !consumer.is_waiting() && consumer.connection().is_none() {
-            let consume = Task::Consume { queue, prefetch: 100, settling: Settling::Acknowledge };
+            let settling = Settling::Acknowledge;
+            let consume = Task::Consume { queue, prefetch: 100, settling, is_selective: false };
             consumer.tasks.push_back(if is_stream {
-                Task::Read { queue, start: Start::First }
+                Task::Read { queue, start: Start::First, settling }
             } else {
                 consume
             });
@@ -100,8 +110,11 @@ impl Drain {
         let Some(connection) = consumer.connection() else { return Ok(false) };
         let readers = world.model.connections[connection].consumers.iter().filter_map(|it| it.reader);
         let read: u64 = readers.map(|reader| reader.count).sum();
-        let may_keep =
-            world.model.dead_letter_queue(queue).is_none_or(|it| world.model.queues[it].may_never_accept());
+        let may_keep = world
+            .model
+            .dead_letter_queue(queue)
+            .map(|it| &world.model.queues[it])
+            .is_none_or(|it| it.may_never_accept() || it.may_be_gone || it.queue.is_retry_queue);
         let is_passed_on = may_keep
             || world.model.queues[queue].routed_since.is_none()
             || listed["messages_dlx"].as_u64().unwrap_or(0) == 0;
@@ -216,6 +229,9 @@ pub fn check_recovery(world: &mut World) -> Checked {
     world.heal()?;
     // The acknowledgements so far become certain.
     world.run_until(2 * RETRY, |_| false)?;
+    if !world.model.has_quota && !world.has_alarm()? {
+        retained::check_values(world)?;
+    }
     calm_clients(world)?;
     world.wait_until_ready()?;
     // A bridge would keep what its target refuses.
@@ -227,7 +243,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
     }
     let has_alarm = world.has_alarm()?;
     if !world.model.has_quota && !has_alarm {
-        wills::check(world)?;
+        retained::check_wills(world)?;
     }
     let drains: Vec<Drain> = (0..world.plan.queues.len()).map(|queue| Drain::new(world, queue)).collect();
     if has_alarm {
@@ -235,6 +251,12 @@ pub fn check_recovery(world: &mut World) -> Checked {
     }
     let short = world.model.messages.iter().filter(|message| (1..=SHORT_DELAY).contains(&message.delay));
     let delay = short.map(|message| message.delay + RETRY).max().unwrap_or(0);
+    let transacts =
+        |it: &Profile| matches!(it.publishing, Publishing::Transactions | Publishing::ExactlyOnce);
+    let may_be_in_doubt = world.model.has_failed_over
+        && world.plan.queues.iter().any(Queue::is_local)
+        && world.plan.clients.iter().any(transacts);
+    let delay = delay.max(if may_be_in_doubt { RESOLVED_AFTER } else { 0 });
     let (end, mut drained_since) = (world.now() + RECOVERY, None);
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());

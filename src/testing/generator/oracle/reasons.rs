@@ -1,11 +1,15 @@
 //! The reasons for which the manual lets a message leave a queue without reaching a consumer.
 
-use crate::model::{Address, Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
-use crate::plan::{Protocol, Role, Settling};
+use crate::model::{
+    Address, Delivery, Entry, Message, Model, Outcome, QueueState, Removal, Right, Status, TOLERANCE,
+};
+use crate::plan::{Protocol, Role, Settling, User};
 use std::collections::BTreeMap;
 
 /// More than the properties of a message count towards a limit in bytes.
 const HEAD_BYTES: u64 = 200;
+/// More milliseconds than a cluster takes to declare a node down.
+const NODE_TIMEOUT: u64 = 18_000;
 /// A queue with any of these may drop a message whose id it has seen, even if the first one has left.
 const WINDOWS: [&str; 3] = ["x-deduplication-window", "x-cache-ttl", "x-cache-size"];
 
@@ -22,6 +26,10 @@ pub struct Reasons<'a> {
     by_key: BTreeMap<u64, Vec<(usize, &'a Message, &'a Entry)>>,
     /// The consumers whose connections may have ended with deliveries that no client has seen.
     lost_consumers: u64,
+    /// Those of them whose end counts as a failure.
+    failed_consumers: u64,
+    /// Those of the queue whose dead letters it takes, if it matters when these have arrived.
+    upstream: Option<Box<Reasons<'a>>>,
     /// Whether such a consumer may have had no acknowledgements.
     may_abandon: bool,
 }
@@ -30,8 +38,15 @@ fn first_that_applies<const N: usize>(reasons: [(bool, &'static str); N]) -> Opt
     reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
 }
 
+/// The end of a connection is a failure for a queue that ends with it.
+fn is_spared(model: &Model, queue: usize, connection: usize) -> bool {
+    model.connections[connection].is_spared
+        && !(model.queues[queue].queue.is_local() && model.has_failed_over)
+}
+
 impl<'a> Reasons<'a> {
     pub const LENGTH_LIMIT: &'static str = "length limit";
+    pub const REJECTED: &'static str = "rejected";
 
     pub fn new(model: &'a Model, queue: usize, now: u64) -> Reasons<'a> {
         let (state, mut by_key) = (&model.queues[queue], BTreeMap::<_, Vec<_>>::new());
@@ -39,7 +54,7 @@ impl<'a> Reasons<'a> {
         for entry @ (_, message, _) in
             model.entries(model.source(queue)).filter(|it| !matches!(it.1.status, Status::Void(_)))
         {
-            (messages, bytes) = (messages + 1, bytes + message.size + HEAD_BYTES);
+            (messages, bytes) = (messages + 1, bytes + message.bytes() + HEAD_BYTES);
             by_key.entry(message.key).or_default().push(entry);
         }
         let may_be_full = state.least("x-max-length").is_some_and(|limit| messages > limit)
@@ -47,7 +62,26 @@ impl<'a> Reasons<'a> {
         let lost = || model.all_consumers(queue).filter(|(it, _)| model.connections[*it].is_doubtful());
         let may_abandon = lost().any(|(_, it)| it.settling == Settling::Automatic) && !state.is_stream();
         let (source, lost_consumers) = (&model.queues[model.source(queue)], lost().count() as u64);
-        Reasons { model, queue, state, source, now, may_be_full, by_key, lost_consumers, may_abandon }
+        let failed_consumers = lost().filter(|(it, _)| !is_spared(model, queue, *it)).count() as u64;
+        let upstream = match state.queue.role {
+            Role::DeadLetters { source } if !state.removals.is_empty() => {
+                Some(Box::new(Reasons::new(model, source, now)))
+            }
+            _ => None,
+        };
+        Reasons {
+            model,
+            queue,
+            state,
+            source,
+            now,
+            may_be_full,
+            by_key,
+            lost_consumers,
+            failed_consumers,
+            upstream,
+            may_abandon,
+        }
     }
 
     /// Those of a queue, and of the queues for its dead letters.
@@ -71,26 +105,83 @@ impl<'a> Reasons<'a> {
         self.may_be_full && self.state.may_reject() && !is_kept
     }
 
+    /// Whether a consumer may have had an entry.
+    pub fn may_be_delivered(&self, entry: &Entry) -> bool {
+        self.lost_consumers > 0
+            || entry.deliveries_from(self.queue).next().is_some()
+            || self.failures(entry) > 0
+    }
+
     /// The most deliveries of an entry that may have failed.
-    pub fn failures(&self, entry: &Entry) -> u64 {
-        let seen = entry.deliveries_from(self.queue).count() as u64;
+    fn failures(&self, entry: &Entry) -> u64 {
+        let has_failed = |it: &&Delivery| {
+            it.outcome == Outcome::Requeued || !is_spared(self.model, self.queue, it.connection)
+        };
+        let seen = entry.deliveries_from(self.queue).filter(has_failed).count() as u64;
         // RabbitMQ counts a get that requeues.
-        let unseen = self.lost_consumers + self.state.gets;
+        let unseen = self.failed_consumers + self.state.gets;
         if self.state.may_time_out() || self.state.is_bridged { u64::MAX } else { seen + unseen }
+    }
+
+    /// Whether a bridge has lost the right to read before it could take a message.
+    pub fn is_bridge_forbidden(&self, message: &Message) -> bool {
+        let denied = self.model.denied_since(User::Contractor, Right::Read);
+        self.state.is_bridged
+            && !self.state.has_other_bridge
+            && denied.is_some_and(|(_, at)| at + TOLERANCE < message.sent_at)
+    }
+
+    /// Whether an entry may have passed from this queue to the next one until this time.
+    pub fn may_pass(&self, message: &Message, entry: &Entry, at: u64) -> bool {
+        (self.state.is_bridged && !self.is_bridge_forbidden(message))
+            || self.death(message, entry, at).is_some()
+            || (self.may_refuse_for_good() && self.state.dead_letters_refusals())
+    }
+
+    /// Whether an entry may have been in the queue for a removal.
+    fn is_removed(&self, message: &Message, entry: &Entry, removal: &Removal) -> bool {
+        // Dead letters that are kept wait while their target is missing.
+        let is_kept = self.feeder().is_some_and(|it| it.keeps_dead_letters() && !it.is_bridged);
+        let until = removal.deleted_at.filter(|_| is_kept).unwrap_or(removal.until).min(self.now);
+        let is_held = |it: &Delivery| {
+            it.at < removal.began
+                && (it.outcome == Outcome::Held || it.settled_at > until)
+                && self.model.connections[it.connection].doubted_at.is_none_or(|at| at > until)
+                && !self.model.connections[it.connection].has_published
+        };
+        let is_spared = self.model.is_undisturbed()
+            && self.source.retries == 0
+            && self.state.keeps_consumers()
+            && entry.deliveries_from(self.queue).any(is_held);
+        message.sent_at <= until
+            && removal.key.is_none_or(|key| key == message.key)
+            && !is_spared
+            && self.upstream.as_ref().is_none_or(|it| it.may_pass(message, entry, until))
+    }
+
+    /// Whether a deletion, or else a purge, may have removed an entry.
+    fn has_removal(&self, message: &Message, entry: &Entry, is_deletion: bool) -> bool {
+        let mut removals = self.state.removals.iter().filter(|it| it.deleted_at.is_some() == is_deletion);
+        removals.any(|it| self.is_removed(message, entry, it))
     }
 
     /// Why an entry may have become a dead letter until this time.
     pub fn death(&self, message: &Message, entry: &Entry, at: u64) -> Option<&'static str> {
-        let (state, age) = (self.state, at - message.sent_at + TOLERANCE);
+        let (state, age) = (self.state, (at + TOLERANCE).saturating_sub(message.sent_at));
         // A dead letter has lost its own time to live, but a bridge keeps it.
         let own = message.time_to_live.filter(|_| self.feeder().is_none_or(|_| self.source.is_bridged));
         let delay = if self.source.is_stream() { 0 } else { message.delay };
         let mut lives = state.least("x-message-ttl").into_iter().chain(own);
+        let is_rejected = |it: &Delivery| it.outcome == Outcome::Rejected && it.settled_at <= at + TOLERANCE;
         let reason = first_that_applies([
-            (entry.deliveries_from(self.queue).any(|it| it.outcome == Outcome::Rejected), "rejected"),
             (state.least("x-delivery-limit").is_some_and(|it| self.failures(entry) > it), "delivery limit"),
             (lives.any(|ttl| delay + ttl <= age), "expired"),
             (self.may_be_full && state.may_drop_head(), Reasons::LENGTH_LIMIT),
+            // This is the last one, so that it says that there can be no other.
+            (
+                state.has_unseen_rejections || entry.deliveries_from(self.queue).any(is_rejected),
+                Reasons::REJECTED,
+            ),
         ]);
         reason.filter(|_| !state.is_stream())
     }
@@ -100,7 +191,7 @@ impl<'a> Reasons<'a> {
         let expiry = self.state.fixed("x-message-ttl").zip(message.confirmed_at);
         expiry.is_some_and(|(ttl, confirmed)| confirmed + ttl + TOLERANCE < at)
             && message.delay == 0
-            && self.failures(entry) == 0
+            && !self.may_be_delivered(entry)
             && self.source.retries == 0
     }
 
@@ -108,12 +199,12 @@ impl<'a> Reasons<'a> {
     fn prevents_deletion(&self, message: &Message, entry: &Entry) -> bool {
         let Some((deleted_at, counts_all)) = self.state.empty_at else { return false };
         let is_dead = |it: &Delivery| {
-            it.outcome == Outcome::Rejected && self.model.is_heard(it) && it.at + 20 < deleted_at
+            it.outcome == Outcome::Rejected && self.model.is_heard(it) && it.settled_at + 20 < deleted_at
         };
         message.confirmed_at.is_some_and(|at| at < deleted_at)
             && (counts_all
                 || (entry.deliveries_from(self.queue).any(is_dead) && self.state.keeps_dead_letters()))
-            && !matches!(message.address, Address::Delayed(_))
+            && !message.is_held()
             && self.state.retries == 0
     }
 
@@ -125,18 +216,23 @@ impl<'a> Reasons<'a> {
         let keeps_retries =
             state.has("x-delayed-retry-min") && (self.may_be_full || state.least("x-message-ttl") == Some(0));
         let is_too_large =
-            self.source.least("x-max-length-bytes").is_some_and(|it| message.size + HEAD_BYTES > it);
+            self.source.least("x-max-length-bytes").is_some_and(|it| message.bytes() + HEAD_BYTES > it);
         // The broker ends the channel if it loses a message for a single queue on the way to another node.
         let publisher = &self.model.connections[message.connection];
+        // In AMQP 1.0, it does so only if it already knows that the node is down.
+        let is_known_down =
+            self.model.faults.iter().any(|it| (it.start + NODE_TIMEOUT..it.end).contains(&message.sent_at));
         let is_reported = !publisher.is_doubtful()
             && publisher.profile.protocol != Protocol::Mqtt
+            && (publisher.profile.protocol != Protocol::Amqp10 || is_known_down)
             && matches!(message.address, Address::Queue(_));
         let has_qos_0 =
             state.queue.role == Role::Session && !message.is_persistent && self.lost_consumers > 0;
-        entry.excuse.filter(|excuse| *excuse != Entry::PURGED).or(first_that_applies([
+        let is_deleted = state.may_be_gone || self.has_removal(message, entry, true);
+        entry.excuse.or(first_that_applies([
             (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
-            (keeps_retries && self.failures(entry) > 0, "retry not due"),
-            (state.may_be_gone && !self.prevents_deletion(message, entry), "queue deleted"),
+            (keeps_retries && self.may_be_delivered(entry), "retry not due"),
+            (is_deleted && !self.prevents_deletion(message, entry), "queue deleted"),
             (state.is_bridged && self.feeder().is_some() && is_too_large, "parked by a bridge"),
             (is_silent && self.model.has_failed_over && !is_reported, "not confirmed before a failover"),
             (self.may_abandon || has_qos_0, "lost with a consumer without acknowledgements"),
@@ -171,6 +267,7 @@ impl<'a> Reasons<'a> {
                 && self.remembers(twin, twin_entry, message.sent_at)
         };
         entry.excuse.or(first_that_applies([
+            (self.has_removal(message, entry, false), "purged"),
             ((is_silent || self.feeder().is_some()) && self.may_refuse_for_good(), "refused by a full queue"),
             (is_silent && self.model.has_quota, "refused by a quota"),
             (is_silent && message.delay > 0 && state.has("x-max-delayed"), "limit on delays"),
@@ -182,16 +279,16 @@ impl<'a> Reasons<'a> {
 
     /// Whether the queue may have stored this message, and may still know its id at this time or later.
     fn remembers(&self, message: &Message, entry: &Entry, at: u64) -> bool {
-        let (state, is_delayed) = (self.state, matches!(message.address, Address::Delayed(_)));
+        let (state, is_delayed) = (self.state, message.is_held());
         let may_be_stored = message.status != Status::Confirmed
-            || entry.excuse.is_some()
+            || !state.removals.is_empty()
             || !entry.deliveries.is_empty()
             || self.absence(message, entry).or(self.death(message, entry, self.now)).is_some()
             || state.has("x-last-value-key");
         let is_over =
             |window| message.confirmed_at.is_some_and(|it| it + window + TOLERANCE < at) && !is_delayed;
         let is_consumed = entry.deliveries.last().is_some_and(|it| {
-            it.outcome == Outcome::Consumed && it.at + TOLERANCE < at && self.model.is_heard(it)
+            it.outcome == Outcome::Consumed && it.settled_at + TOLERANCE < at && self.model.is_heard(it)
         });
         let has_left = if WINDOWS.iter().any(|name| state.has(name)) {
             state.fixed("x-deduplication-window").is_some_and(is_over)

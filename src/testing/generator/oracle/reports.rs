@@ -1,14 +1,16 @@
-//! Reports: the broker counts each discard, and a confirmed change removes no more than its preview has announced.
+//! Reports: the broker counts each discard and has a finding for it, and a confirmed change removes no more than its preview has announced.
 
 use super::fate::Losses;
 use super::truth;
-use crate::model::LIMITS;
+use crate::model::{LIMITS, Model, QueueState};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use serde::Deserialize;
 
 /// Milliseconds within which an event has its finding.
 const REPORTED_AFTER: u64 = 12_000;
+/// Milliseconds for which such a finding stays at least.
+const REPORTED_FOR: u64 = 55_000;
 
 #[derive(Debug, Deserialize)]
 struct Discards {
@@ -21,6 +23,46 @@ struct Source {
     name: String,
     reason: String,
     messages: u64,
+}
+
+/// The finding that reports the discards of a source, unless the plan has said that they are expected.
+fn finding_for(model: &Model, source: &Source) -> Option<&'static str> {
+    let is_reported = |it: &QueueState| !it.had("x-discards", "expected") && !it.may_have_gone();
+    let is_queue = source.kind == "queue"
+        && model.queues.iter().any(|it| it.queue.name == source.name && is_reported(it));
+    match &*source.reason {
+        "unroutable" => Some("unroutable"),
+        "length_limit" if is_queue => Some("limit_drops"),
+        "expired" | "rejected" | "delivery_limit" if is_queue => Some("discards"),
+        reason if is_queue && reason.starts_with("dead_letter_") => Some("dead_letters_lost"),
+        _ => None,
+    }
+}
+
+/// In a plan that is too short for any finding to have ended, each loss has one.
+pub fn check_findings(world: &mut World) -> Checked {
+    if !world.is_simulated || !world.model.is_undisturbed() || world.now() + REPORTED_AFTER > REPORTED_FOR {
+        return Ok(());
+    }
+    let Discards { sources } = world.get(0, "/api/discards")?;
+    if sources.iter().all(|source| finding_for(&world.model, source).is_none()) {
+        return Ok(());
+    }
+    world.run_until(REPORTED_AFTER, |_| false)?;
+    // Each node reports only its own lost and unroutable messages.
+    let mut findings: Vec<truth::Finding> = Vec::new();
+    for node in 0..world.plan.nodes {
+        findings.extend(world.get::<Vec<_>>(node, "/api/findings")?);
+    }
+    for source in &sources {
+        let is_about = |it: &&truth::Finding| source.kind != "queue" || it.object.name == source.name;
+        if let Some(code) = finding_for(&world.model, source)
+            && !findings.iter().filter(is_about).any(|it| it.code == code)
+        {
+            record(format!("truth: a loss has no finding {code}"), format_args!("{source:?}, {findings:?}"));
+        }
+    }
+    Ok(())
 }
 
 /// `losses` has an item for each queue.
@@ -54,6 +96,14 @@ pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
                 "truth: a discard is not counted",
                 format_args!("{} in queue {queue}, {sources:?}", losses.counted),
             );
+        }
+        let retry_queue = model.dead_letter_queue(queue).and_then(|it| model.queues[it].promise);
+        if let Some(promise) = retry_queue.filter(|_| losses.in_retry_queue > 0) {
+            reach("preview: losses of a retry queue".to_owned());
+            if losses.in_retry_queue > promise.losses {
+                let detail = format_args!("{} after queue {queue}, {promise:?}", losses.in_retry_queue);
+                record("truth: a change removes more than its preview", detail);
+            }
         }
         // Later messages can push earlier ones out.
         let state = &model.queues[queue];

@@ -1,7 +1,7 @@
 //! Streams: an offset names one message for ever, and a reader skips none. A reader that continues at a stored offset
 //! neither skips messages nor repeats those that were acknowledged long enough ago.
 
-use crate::model::{Consumer, Model, Reader, TOLERANCE};
+use crate::model::{Consumer, Model, Outcome, Reader, TOLERANCE};
 use crate::os;
 use crate::plan::Start;
 use crate::report::{reach, record};
@@ -32,8 +32,14 @@ fn expect(model: &Model, queue: usize, reader: Reader) -> (u64, u64) {
     }
 }
 
-/// Judges a delivery to a reader, which acknowledges it.
-pub fn check_read(model: &mut Model, (connection, consumer): (usize, usize), offset: u64, number: usize) {
+/// Judges a delivery to a reader.
+pub fn check_read(
+    model: &mut Model,
+    (connection, consumer): (usize, usize),
+    offset: u64,
+    number: usize,
+    outcome: Outcome,
+) {
     let found = &model.connections[connection].consumers[consumer];
     let (queue, Some(reader)) = (found.queue, found.reader) else { return };
     let ((least, most), state) = (expect(model, queue, reader), &mut model.queues[queue]);
@@ -48,10 +54,11 @@ pub fn check_read(model: &mut Model, (connection, consumer): (usize, usize), off
     } else if reader.next.is_none() && least > 0 {
         reach("stream: continued at a stored offset".to_owned());
     }
-    if reader.start != Start::First {
+    let is_held = reader.is_held || matches!(outcome, Outcome::Held | Outcome::Requeued);
+    if reader.start != Start::First && !is_held {
         state.acknowledged.push((os::now(), connection, offset + 1));
         state.stored_offset = state.stored_offset.max(offset + 1);
     }
-    let reader = Reader { next: Some(offset + 1), count: reader.count + 1, ..reader };
+    let reader = Reader { next: Some(offset + 1), count: reader.count + 1, is_held, ..reader };
     model.connections[connection].consumers[consumer].reader = Some(reader);
 }

@@ -1,8 +1,9 @@
 //! Truth: what the manual says still works must work, a lasting stop has a finding, and a healthy broker has none.
 
+use super::service;
 use crate::client::{Client, Task};
-use crate::model::{Entry, Model, Outcome};
-use crate::plan::{Batch, Fault, MIB, Profile, Role, Settling};
+use crate::model::{Entry, Message, Model, Outcome, Status};
+use crate::plan::{Batch, Fault, MIB, Profile, Role, Settling, User};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use serde::Deserialize;
@@ -50,11 +51,9 @@ pub fn findings_of(world: &mut World, node: usize) -> Checked<Vec<Finding>> {
     let mut findings: Vec<Finding> = world.get(node, "/api/findings")?;
     findings.iter().for_each(|finding| reach(format!("finding: {}", finding.code)));
     // It reports an event, which the plan has asked for.
-    let is_chosen = world
-        .model
-        .queues
-        .iter()
-        .any(|it| it.queue.role != Role::Work && (it.may_reject() || it.may_be_gone));
+    let is_chosen = world.model.queues.iter().any(|it| {
+        it.queue.is_retry_queue || (it.queue.role != Role::Work && (it.may_reject() || it.may_have_gone()))
+    });
     findings.retain(|finding| !is_chosen || finding.code != "dead_letters_lost");
     // Every plan has the user `stranger`.
     findings.retain(|finding| finding.code != "no_permissions");
@@ -69,6 +68,7 @@ pub fn has(findings: &[Finding], code: &str) -> bool {
 pub fn check_under_faults(world: &mut World) -> Checked {
     if world.fault.is_some() && world.model.is_cluster {
         check_majority_serves(world)?;
+        check_readiness(world)?;
     }
     check_stops_are_explained(world)?;
     if world.is_simulated { check_hung_consumers(world) } else { Ok(()) }
@@ -92,8 +92,8 @@ pub fn check_redundancy(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// With one of three nodes failing, a client of another node gets an answer from every queue that does not need that node.
-fn check_majority_serves(world: &mut World) -> Checked {
+/// Lets a new client of a node publish to each queue that does not need the failing node. Returns that client.
+fn probe(world: &mut World, node: usize) -> usize {
     let is_served = |queue: &usize| {
         world.plan.queues[*queue].role == Role::Work
             && !world.fault.is_some_and(|(node, _)| world.model.depends_on(*queue, node))
@@ -101,19 +101,56 @@ fn check_majority_serves(world: &mut World) -> Checked {
     let queues: Vec<usize> = (0..world.plan.queues.len()).filter(is_served).collect();
     let batch =
         Batch { count: queues.len() as u64, queues, size: 5_000, is_persistent: true, ..Batch::default() };
-    let probe = world.add_client(Profile::administrator(world.healthy_node()), [Task::Publish(batch)]);
-    if world.run_until(LASTING, |world| !world.clients[probe].is_waiting())? {
+    world.add_client(Profile::administrator(node), [Task::Publish(batch)])
+}
+
+/// Whether the client of a probe has its answers, and no refusal that the fault has caused.
+fn is_served(world: &World, client: usize) -> bool {
+    let (model, client) = (&world.model, &world.clients[client]);
+    let is_fine = |it: &Message| it.status == Status::Confirmed || service::may_refuse(model, it);
+    let mut own = model.messages.iter().filter(|it| Some(it.connection) == client.connection());
+    !client.is_waiting()
+        && (client.connection().is_some() || service::may_be_short(model))
+        && own.all(is_fine)
+}
+
+fn describe_fault(world: &World) -> &'static str {
+    if matches!(world.fault, Some((_, Fault::WrongMtu))) { "a wrong MTU" } else { "a fault" }
+}
+
+/// With one of three nodes failing, a client of another node can publish to every queue that does not need that node.
+fn check_majority_serves(world: &mut World) -> Checked {
+    let client = probe(world, world.healthy_node());
+    world.run_until(LASTING, |world| !world.clients[client].is_waiting())?;
+    if is_served(world, client) {
         return Ok(());
     }
     let findings = findings(world)?;
-    if has(&findings, "memory_alarm") || has(&findings, "disk_alarm") {
-        return Ok(());
+    if !has(&findings, "memory_alarm") && !has(&findings, "disk_alarm") {
+        let detail = format_args!("{:?}, {findings:?}", world.fault);
+        record(format!("progress: {} of one node stops the others", describe_fault(world)), detail);
     }
-    let cause = if matches!(world.fault, Some((_, Fault::WrongMtu))) { "a wrong MTU" } else { "a fault" };
-    record(
-        format!("progress: {cause} of one node stops the others"),
-        format_args!("{:?}, {findings:?}", world.fault),
-    );
+    Ok(())
+}
+
+/// A node that keeps saying that it is ready serves its clients.
+pub fn check_readiness(world: &mut World) -> Checked {
+    use Fault::*;
+    let Some((node, Partition | LostMajority | Drain | WrongMtu | HungDisk)) = world.fault else {
+        return Ok(());
+    };
+    let (client, end) = (probe(world, node), world.now() + LASTING / 2);
+    while !world.run_until(1_000, |world| is_served(world, client))?
+        && world.http_as(User::Administrator, node, "GET /health/ready", "")?.0 == 200
+    {
+        if world.now() > end {
+            if !service::may_be_short(&world.model) {
+                let condition = format!("truth: a node is ready although {} stops it", describe_fault(world));
+                record(condition, format_args!("{:?}", world.fault));
+            }
+            break;
+        }
+    }
     Ok(())
 }
 
@@ -132,7 +169,7 @@ fn live_bytes(model: &Model) -> u64 {
                     .any(|it| it.outcome == Outcome::Consumed && is_heard(it.connection))
     };
     let live = |entries: &[Entry]| entries.iter().filter(|entry| !is_gone(entry)).count() as u64;
-    model.messages.iter().map(|message| live(&message.entries) * (message.size + RECORD_BYTES)).sum()
+    model.messages.iter().map(|message| live(&message.entries) * (message.bytes() + RECORD_BYTES)).sum()
 }
 
 fn check_stops_are_explained(world: &mut World) -> Checked {

@@ -1,7 +1,7 @@
 //! Warnings: a queue whose messages wait for a known cause has the finding for that cause, and no other queue has it.
 
 use super::truth::{self, WARNED_AFTER};
-use crate::plan::Role;
+use crate::plan::{Role, Settling};
 use crate::report::{Checked, record};
 use crate::world::World;
 use serde_json::Value;
@@ -47,7 +47,21 @@ pub fn check(world: &mut World) -> Checked {
             && model.entries(queue).all(|(_, it, _)| it.time_to_live.is_none())
             && world.fault.is_none();
         let is_unread = model.all_consumers(queue).next().is_none() && !state.is_bridged && state.gets == 0;
-        let problem = if waits && after.is_paused && !has("queue_paused") {
+        let is_stalled = before.has_consumer
+            && after.has_consumer
+            && !state.is_bridged
+            && model.all_consumers(queue).all(|(_, it)| it.settling == Settling::Never && !it.is_selective);
+        let target = model.dead_letter_queue(queue).map(|it| &model.queues[it]);
+        let lacks_target = target.is_some_and(|it| it.deleted_at.is_some())
+            && state.routed_since.is_some()
+            && state.is_declared
+            && !state.may_be_gone
+            && !state.is_stream();
+        let problem = if lacks_target && !has("dead_letter_exchange") {
+            "truth: a missing queue for dead letters has no finding"
+        } else if waits && is_stalled && !findings.iter().any(|it| it.object.name == state.queue.name) {
+            "truth: stalled consumers have no finding"
+        } else if waits && after.is_paused && !has("queue_paused") {
             "truth: a paused queue has no finding"
         } else if waits && is_unread && !has("no_consumers") && !has("queue_paused") {
             "truth: a queue without consumers has no finding"

@@ -15,7 +15,7 @@ pub fn for_processes(mut plan: Plan) -> Plan {
     plan.steps.retain_mut(|step| {
         match step {
             Step::Publish { batch, .. } => {
-                batch.count = batch.count.min(LARGEST_BATCH / batch.size).clamp(1, 1_000)
+                batch.count = batch.count.min(LARGEST_BATCH / (batch.size + batch.padding)).clamp(1, 1_000)
             }
             Step::Wait(time) => *time = LONGEST_WAIT.min(*time),
             Step::Fault { fault, .. } => match fault {
@@ -50,7 +50,7 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
         keep_those_of_rabbitmq(&mut queue.arguments);
     }
     for client in &mut plan.clients {
-        (client.node, client.session, client.has_will) = (0, None, false);
+        (client.node, client.session, client.has_will, client.is_mqtt_3) = (0, None, false, false);
         if client.protocol != Protocol::Amqp10 {
             client.protocol = Protocol::Amqp091;
         }
@@ -60,9 +60,24 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
     }
     plan.steps.retain_mut(|step| match step {
         Step::Publish { batch, .. } => {
-            (batch.delay, batch.is_held) = (0, false);
+            // Its quorum queues have priorities without being asked.
+            (batch.delay, batch.is_held, batch.is_retained, batch.has_priorities) = (0, false, false, false);
             true
         }
+        Step::Consume { queue, .. }
+        | Step::Poll { queue, .. }
+        | Step::Purge { queue, .. }
+        | Step::Administer(Order { queue, .. })
+            if *queue >= plan.queues.len() =>
+        {
+            false
+        }
+        Step::Consume { is_selective, .. } => {
+            *is_selective = false;
+            true
+        }
+        // A clean close counts as a failed delivery there, and a publish over HTTP has no confirm.
+        Step::Close { .. } | Step::Roam { .. } | Step::Post { .. } => false,
         Step::Administer(Order { node, action, .. }) => {
             use Action::*;
             *node = 0;

@@ -90,12 +90,14 @@ impl Target {
 /// The defaults, apart from the plan's limits and users. `address` gives the address of a node's cluster port.
 fn configuration(plan: &Plan, node: usize, address: impl Fn(usize) -> String) -> Value {
     let (password, read) = (User::PASSWORD, json!([{"vhost": "/", "read": ".*"}]));
+    let write = json!([{"vhost": "/", "write": ".*"}]);
     let mut configuration = json!({
         "memory": {"limit": plan.memory_mib * MIB},
         "listeners": {"busy_poll": false},
         "users": [
             {"name": User::Administrator.name(), "password": password, "tags": ["administrator"]},
             {"name": User::Reader.name(), "password": password, "tags": ["management"], "permissions": read},
+            {"name": User::Writer.name(), "password": password, "tags": ["management"], "permissions": write},
             {"name": User::Stranger.name(), "password": password, "tags": ["management"]},
         ],
     });

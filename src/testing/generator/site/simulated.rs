@@ -66,7 +66,7 @@ impl Site for Simulated {
         let links = others.flat_map(|other| [(number, other), (other, number)]);
         let (node, none) = (&mut self.nodes[number], Faults::default());
         match fault {
-            Fault::Kill | Fault::FailingMachine => node.kill(),
+            Fault::Kill | Fault::FailingMachine | Fault::LostMajority => node.kill(),
             Fault::PowerCut | Fault::Outage => node.cut_power(),
             Fault::Restart => node.stop(),
             Fault::FailingSync(after) => node.break_disk(Faults { failing_sync: Some(after), ..none }),
