@@ -98,6 +98,14 @@ impl World {
             Action::SetPolicy { is_operator, settings } => {
                 (on_policy("PUT", *is_operator), policy(queue, settings))
             }
+            Action::Overrule(settings) => {
+                let mut policy = policy(queue, settings);
+                policy["priority"] = 1.into();
+                (format!("PUT /api/policies/%2F/{number}-2"), policy)
+            }
+            Action::DeleteExchange => {
+                (format!("DELETE /api/exchanges/%2F/{}", dead_letter_exchange(*number)), none)
+            }
             Action::DeletePolicy { is_operator } => (on_policy("DELETE", *is_operator), none),
             Action::Update(arguments) => (on_queue("PATCH", ""), json!({"arguments": arguments})),
             Action::Purge => (on_queue("DELETE", "/contents"), none),

@@ -107,6 +107,9 @@ pub struct Profile {
     /// Whether it speaks MQTT 3.1.1, which has no properties, instead of MQTT 5.
     #[serde(default)]
     pub is_mqtt_3: bool,
+    /// Whether each connection of its MQTT session subscribes again, as most devices do.
+    #[serde(default)]
+    pub resubscribes: bool,
 }
 
 impl Profile {
@@ -122,6 +125,7 @@ impl Profile {
             session: None,
             has_will: false,
             is_mqtt_3: false,
+            resubscribes: false,
         }
     }
 
@@ -236,6 +240,8 @@ pub struct Batch {
     /// Whether the messages of a topic wait in the delayed exchange instead of their queues.
     pub is_held: bool,
     pub is_retained: bool,
+    /// Whether each message has a topic of its own below `topic`.
+    pub is_spread: bool,
     /// Whether the client sends one message per millisecond.
     pub is_paced: bool,
     /// With 0, the messages have none of their own.
@@ -271,6 +277,10 @@ pub enum Action {
     DeletePolicy {
         is_operator: bool,
     },
+    /// Sets a second policy with a higher priority.
+    Overrule(Settings),
+    /// Deletes the exchange for the queue's dead letters.
+    DeleteExchange,
     /// Changes arguments in place. Null removes one.
     Update(Settings),
     Purge,
@@ -322,7 +332,8 @@ pub enum Condition {
 
 impl Action {
     pub fn changes_settings(&self) -> bool {
-        matches!(self, Action::SetPolicy { .. } | Action::DeletePolicy { .. } | Action::Update(_))
+        use Action::*;
+        matches!(self, SetPolicy { .. } | DeletePolicy { .. } | Overrule(_) | DeleteExchange | Update(_))
     }
 
     pub fn has_preview(&self) -> bool {
@@ -460,6 +471,10 @@ pub enum Step {
     },
     /// The client neither reads nor writes until the plan ends.
     Stall {
+        client: usize,
+    },
+    /// Once it is connected, the client writes without reading until the plan ends.
+    StopReading {
         client: usize,
     },
     /// The client closes its socket.

@@ -74,6 +74,12 @@ impl World {
                 }
             }
             Step::Stall { client } => self.stall(client),
+            Step::StopReading { client } => {
+                self.clients[client].tasks.push_back(Task::RoundTrip);
+                self.settle()?;
+                self.stall(client);
+                self.clients[client].keeps_writing = true;
+            }
             Step::Leave { client } => self.clients[client].leave(&mut self.model),
             Step::Roam { node, .. } if self.forgotten == Some(node) => {}
             Step::Roam { client, node } => {

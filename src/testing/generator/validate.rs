@@ -1,6 +1,8 @@
 //! Finds the mistakes of a plan that was written by hand, which a run would report as faults of the broker.
 
+use crate::draw::settings::{EXCHANGE, ROUTING_KEY};
 use crate::plan::{Batch, Order, Plan, Role, Settling, Step};
+use serde_json::Value;
 
 /// The bytes in which a body has the number of its message.
 const LEAST_SIZE: u64 = 8;
@@ -49,6 +51,19 @@ impl Plan {
         if self.queues[..position].iter().any(|it| it.name == queue.name) {
             return Err(format!("an earlier queue has the name {:?} too", queue.name));
         }
+        let target = self.queues.iter().find(|it| it.role == Role::DeadLetters { source: position });
+        let route = [EXCHANGE, ROUTING_KEY].map(|name| queue.arguments.get(name).and_then(Value::as_str));
+        match (route, target) {
+            ([Some(""), Some(_)], None) if queue.is_retry_queue => {}
+            _ if queue.is_retry_queue => {
+                return Err("a retry queue needs the default exchange and a key".to_owned());
+            }
+            ([Some(_), _], None) => return Err("no later queue takes its dead letters".to_owned()),
+            ([Some(""), key], Some(target)) if key != Some(&target.name) => {
+                return Err(format!("its dead letters need the routing key {:?}", target.name));
+            }
+            _ => {}
+        }
         match queue.role {
             Role::DeadLetters { source } if source >= position => {
                 Err("its source must be an earlier queue".to_owned())
@@ -87,6 +102,7 @@ impl Plan {
             | Rollback { client }
             | Cancel { client }
             | Stall { client }
+            | StopReading { client }
             | Settle { client, .. }
             | Close { client }
             | Leave { client } => self.check_client(*client),

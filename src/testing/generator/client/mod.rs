@@ -68,12 +68,14 @@ pub struct Client {
     pub profile: Profile,
     pub tasks: VecDeque<Task>,
     pub is_stalled: bool,
+    /// Whether it still writes while it is stalled.
+    pub keeps_writing: bool,
     session: Option<Session>,
 }
 
 impl Client {
     pub fn new(profile: Profile) -> Client {
-        Client { profile, tasks: VecDeque::new(), is_stalled: false, session: None }
+        Client { profile, tasks: VecDeque::new(), is_stalled: false, keeps_writing: false, session: None }
     }
 
     /// The number of its connection in the model.
@@ -136,7 +138,10 @@ impl Client {
 
     /// Does all that it can do now. Returns whether any bytes have moved.
     pub fn run(&mut self, model: &mut Model, site: &dyn Site) -> Checked<bool> {
-        if self.is_stalled || (self.session.is_none() && self.tasks.is_empty()) {
+        if self.is_stalled {
+            let session = self.session.as_mut().filter(|_| self.keeps_writing);
+            return Ok(session.is_some_and(|session| session.send(&mut self.tasks, model)));
+        } else if self.session.is_none() && self.tasks.is_empty() {
             return Ok(false);
         }
         let port = if self.profile.user == User::Remote { Port::Remote } else { Port::Amqp };

@@ -46,11 +46,15 @@ const TOO_LARGE: u8 = 0x95;
 const QUOTA_EXCEEDED: u8 = 0x97;
 /// The publishes that it leaves unacknowledged, which is less than the broker's Receive Maximum.
 const IN_FLIGHT: usize = 100;
+/// The connections in which a client of MQTT 3 sends one publish.
+const ATTEMPTS: u32 = 4;
 
 /// What a client keeps between the connections of its session.
 #[derive(Debug, Default)]
 pub struct SessionState {
     last_packet: u16,
+    /// The connections since the last answer to a publish.
+    attempts: u32,
     /// The numbers of its unfinished messages by their packet identifiers, each with the packet that it would repeat.
     sent: BTreeMap<u16, (usize, Vec<u8>)>,
     /// The identifiers of the deliveries with QoS 2 that the broker has not released.
@@ -105,16 +109,21 @@ fn answer(first: u8, id: u16) -> Vec<u8> {
 }
 
 impl Mqtt {
-    pub fn new(connection: usize, model: &Model) -> Mqtt {
+    pub fn new(connection: usize, model: &mut Model) -> Mqtt {
         let (profile, will) = (model.connections[connection].profile, model.connections[connection].will);
         let session = profile.session.map(|queue| &model.queues[queue]);
         let id =
             session.and_then(|it| it.queue.name.strip_prefix("mqtt-subscription-")?.strip_suffix("qos1"));
         let state = session.map(|it| Rc::clone(&it.client_state)).unwrap_or_default();
         {
-            let SessionState { last_packet, sent, received } = &mut *state.borrow_mut();
+            let SessionState { last_packet, attempts, sent, received } = &mut *state.borrow_mut();
             // Repeating a publish with QoS 1 would only cause a permitted duplicate.
             sent.retain(|_, (_, packet)| !packet.is_empty() && !Bug::SentIdsForgotten.is_planted());
+            // MQTT 3 refuses a publish by closing the connection, which repeating it would do again.
+            *attempts = if sent.is_empty() { 0 } else { *attempts + 1 };
+            sent.retain(|_, (_, packet)| !profile.is_mqtt_3 || *attempts < ATTEMPTS || packet[0] == PUBREL);
+            model.connections[connection].has_published =
+                sent.values().any(|(_, packet)| packet[0] != PUBREL);
             received.retain(|_| !Bug::ReceivedIdsForgotten.is_planted());
             *last_packet *= u16::from(!Bug::SentIdsForgotten.is_planted());
         }
@@ -194,11 +203,7 @@ impl Mqtt {
         str::from_utf8(topic).ok().filter(|topic| !topic.is_empty() && !topic.contains(['+', '#']))?;
         let is_mqtt_3 = self.profile.is_mqtt_3;
         let body = |rest: &[u8]| Some(if is_mqtt_3 { rest } else { split_counted(rest)?.1 }.to_vec());
-        // Without a stored session, it subscribes only for the retained messages, and with QoS 0.
-        if self.profile.session.is_none() {
-            events.extend((flags == RETAIN).then_some(Event::Retained(body(rest)?)));
-            return (flags & !RETAIN == 0).then_some(());
-        }
+        let (is_retained, flags) = (flags & RETAIN != 0, flags & !RETAIN);
         let mut id = || Some(u16::from_be_bytes(rest.split_off(..2)?.try_into().ok()?));
         let (tag, is_flagged) = match flags & !DUP {
             // A message with QoS 0 cannot be flagged.
@@ -214,6 +219,12 @@ impl Mqtt {
             }
             _ => return None,
         };
+        // Without a stored session, it subscribes only for the retained messages.
+        if is_retained || self.profile.session.is_none() {
+            output.extend(tag.parse().into_iter().flat_map(|id| answer(PUBACK, id)));
+            events.extend(is_retained.then_some(Event::Retained(body(rest)?)));
+            return Some(());
+        }
         events.push(Event::Delivered {
             consumer: 0,
             tag,
@@ -239,6 +250,7 @@ impl Mqtt {
             return Some(());
         }
         let (number, _) = state.sent.remove(&id)?;
+        state.attempts = 0;
         if first == PUBREC && is_accepted {
             output.extend(answer(PUBREL, id));
             state.sent.insert(id, (number, answer(PUBREL, id)));

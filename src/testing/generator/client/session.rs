@@ -125,9 +125,26 @@ impl Session {
     pub fn run(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) -> Checked<bool> {
         let was_open = self.is_open;
         let mut has_moved = self.socket.take_woken() && self.receive(model)?;
-        if let Some((batch, _)) = status(self.profile).filter(|_| self.is_open && !was_open) {
-            tasks.push_front(Task::Publish(batch));
+        if self.is_open && !was_open {
+            let subscription = self.profile.session.filter(|_| self.profile.resubscribes).map(Task::Declare);
+            let status = status(self.profile).map(|(batch, _)| Task::Publish(batch));
+            subscription.into_iter().chain(status).for_each(|task| tasks.push_front(task));
         }
+        has_moved |= self.send(tasks, model);
+        let is_leaving = model.connections[self.connection].has_said_goodbye;
+        // AMQP 1.0 obliges a client to keep to the idle timeout of the broker.
+        let has_heartbeats = self.profile.has_heartbeats || self.profile.protocol == Protocol::Amqp10;
+        if has_heartbeats && self.is_open && !is_leaving && self.next_heartbeat <= os::now() {
+            self.next_heartbeat = os::now() + u64::from(HEARTBEAT_SECONDS) * 500;
+            self.codec.send(Command::Heartbeat, &mut self.socket.output);
+            self.socket.write();
+        }
+        Ok(has_moved)
+    }
+
+    /// Begins tasks, and writes as much as the socket takes. Returns whether that was anything.
+    pub fn send(&mut self, tasks: &mut VecDeque<Task>, model: &mut Model) -> bool {
+        let mut has_moved = false;
         while !self.has_ended() {
             if self.request.is_none() && !self.jobs.is_empty() {
                 self.work(tasks, model);
@@ -144,13 +161,7 @@ impl Session {
             }
             has_moved = true;
         }
-        let is_leaving = model.connections[self.connection].has_said_goodbye;
-        if self.profile.has_heartbeats && self.is_open && !is_leaving && self.next_heartbeat <= os::now() {
-            self.next_heartbeat = os::now() + u64::from(HEARTBEAT_SECONDS) * 500;
-            self.codec.send(Command::Heartbeat, &mut self.socket.output);
-            self.socket.write();
-        }
-        Ok(has_moved)
+        has_moved
     }
 
     /// Judges the access to the messages that a stalled client has not read. It does not count as having got them.
@@ -198,9 +209,18 @@ impl Session {
             .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
     }
 
+    fn has_selectors(&self) -> bool {
+        matches!(self.profile.protocol, Protocol::Amqp091 | Protocol::Stomp)
+    }
+
     /// Whether the broker must refuse a task.
     fn is_forbidden(&self, task: &Task, model: &Model) -> bool {
         let queue = match *task {
+            Task::Consume { queue, is_selective: true, .. }
+                if self.has_selectors() && model.queues[queue].has("x-fair-key") =>
+            {
+                return true;
+            }
             Task::Consume { queue, .. }
             | Task::Read { queue, .. }
             | Task::Poll { queue, .. }
@@ -237,9 +257,8 @@ impl Session {
                     .for_each(|it| it.settling = settling);
             }
             Task::Consume { queue, settling, is_selective, .. } => {
-                let has_selectors = matches!(self.profile.protocol, Protocol::Amqp091 | Protocol::Stomp);
                 consumers.push(Consumer {
-                    is_selective: is_selective && has_selectors,
+                    is_selective: is_selective && self.has_selectors(),
                     ..consumer(queue, settling, None)
                 });
                 Vec::new()
@@ -445,6 +464,7 @@ fn status(profile: Profile) -> Option<(Batch, Address)> {
 pub fn next_address(batch: &Batch, model: &Model) -> Option<Address> {
     let left = batch.count.checked_sub(1)? as usize;
     match batch.topic.clone() {
+        Some(key) if batch.is_spread => Some(Address::Topic(format!("{key}.{left}"))),
         Some(key) if batch.is_held => Some(Address::Delayed(key)),
         Some(key) => Some(Address::Topic(key)),
         None => Some(batch.queues[left % batch.queues.len()])

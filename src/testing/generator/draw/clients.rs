@@ -4,6 +4,7 @@ use super::Focus;
 use super::steps::Drawer;
 use crate::plan::{Batch, MIB, Protocol, Settling, Start, Step};
 
+/// The first one matches every pattern.
 const TOPICS: [&str; 4] = ["a.b", "a.b", "a", "x.b"];
 /// A header of this size fits into every protocol.
 const LARGE_HEADER: u64 = 30_000;
@@ -25,9 +26,13 @@ impl Drawer {
         } else {
             0
         };
+        let is_retained = is_mqtt && count <= 3_000 && self.random.one_in(4);
+        // The exchanges for dead letters route only the keys that are known in advance.
+        let is_spread = is_retained && self.dead_letter_queue(0).is_none() && self.random.one_in(2);
         Batch {
             queues,
-            topic: has_topic.then(|| self.pick(&TOPICS).to_owned()),
+            topic: has_topic
+                .then(|| self.pick(&TOPICS[..if self.is_opening { 1 } else { TOPICS.len() }]).to_owned()),
             count,
             size: size - padding,
             padding,
@@ -35,7 +40,8 @@ impl Drawer {
             is_persistent: !self.random.one_in(if delay > 0 { 2 } else { 4 }),
             delay,
             is_held: has_topic && !is_mqtt && delay > 0 && self.random.one_in(2),
-            is_retained: is_mqtt && count <= 300 && self.random.one_in(4),
+            is_retained,
+            is_spread,
             is_paced: false,
             time_to_live: self.pick(self.lives),
             keys: if count > 1_000 { 0 } else { self.pick(&[0, 0, 3]) },
@@ -49,7 +55,7 @@ impl Drawer {
     /// An ordinary batch, after a change.
     pub(super) fn publish_with(&mut self, change: impl FnOnce(&mut Batch)) -> Step {
         let (client, count, size) =
-            (self.client(), self.pick(&[1, 5, 30, 30, 300]), self.pick(&[8, 200, 5_000]));
+            (self.client(), self.pick(&[1, 5, 5, 30, 30, 300]), self.pick(&[8, 200, 5_000]));
         let mut batch = self.batch(client, count, size);
         change(&mut batch);
         Step::Publish { client, batch }
@@ -179,6 +185,10 @@ impl Drawer {
 
     pub(super) fn stall(&mut self) -> Step {
         Step::Stall { client: self.client() }
+    }
+
+    pub(super) fn stop_reading(&mut self) -> Step {
+        Step::StopReading { client: self.client() }
     }
 
     pub(super) fn leave(&mut self) -> Step {

@@ -79,6 +79,8 @@ impl Focus {
 /// What the parts of a plan are drawn from.
 struct Mix {
     focuses: Vec<Focus>,
+    /// Those that were chosen, and not added because another needs them.
+    chosen: Vec<Focus>,
     settings: Vec<&'static Setting>,
 }
 
@@ -93,20 +95,24 @@ impl Mix {
 pub fn plan(seed: u64) -> Plan {
     use Focus::*;
     let mut random = Random::new(seed);
-    let all = [&Focus::ALL[..], &[Administration, Mqtt]].concat();
+    let mut all = [&Focus::ALL[..], &[Administration, Mqtt]].concat();
+    // A plan without a cluster and without a shortage takes a seventh of the time.
+    let is_light = random.one_in(3);
+    all.retain(|it| !is_light || !matches!(it, Disk | Failover | LocalQueues | Memory));
     // Dead letters meet all other areas.
     let mut focuses = vec![pick(&mut random, &all), pick(&mut random, &all), DeadLetters];
     focuses.truncate(pick(&mut random, &[0, 1, 1, 2, 2, 2, 3]));
+    let chosen = focuses.clone();
     let has_any = |these: [Focus; 2]| these.iter().any(|it| focuses.contains(it));
     if has_any([FullTarget, RetryLoop]) || (has_any([Access, LocalQueues]) && random.one_in(2)) {
         focuses.push(DeadLetters);
     }
-    let mut mix = Mix { focuses, settings: Vec::new() };
+    let mut mix = Mix { focuses, chosen, settings: Vec::new() };
     mix.settings = settings::enable(&mix, &mut random);
     let is_often_cluster = [Access, Holding, Mqtt, Streams].iter().any(|it| mix.focuses.contains(it));
     let is_cluster = mix.focuses.contains(&LocalQueues)
         || mix.has(Failover, if is_often_cluster { 3 } else { 8 }, &mut random);
-    let nodes = if is_cluster { 3 } else { 1 };
+    let nodes = if is_cluster && !is_light { 3 } else { 1 };
     let latency = (nodes > 1 && random.one_in(2)).then_some(20);
     // These are the smallest limits that the manual supports, and filling larger ones would only take longer.
     let (memory_mib, volume_mib) = (if nodes == 1 { 64 } else { 128 }, 128);

@@ -7,9 +7,9 @@ use crate::plan::{Action, Condition, Fault, Order, Protocol, Settling, Start, St
 
 impl Drawer {
     pub(super) fn open(&mut self) {
-        let focuses = self.mix.focuses.clone();
+        let focuses = self.mix.chosen.clone();
         let first = self.random.below(focuses.len().max(1) as u64) as usize;
-        let count = if self.random.one_in(6) { 0 } else { self.pick(&[1, 1, 2]).min(focuses.len()) };
+        let count = if self.random.one_in(10) { 0 } else { self.pick(&[1, 1, 2]).min(focuses.len()) };
         focuses.iter().cycle().skip(first).take(count).for_each(|focus| self.open_for(*focus));
         if count == 0 {
             self.begin_plainly();
@@ -134,7 +134,7 @@ impl Drawer {
     }
 
     fn reject(&mut self) {
-        let (client, count) = (self.any_client(), self.pick(&[3, 40]));
+        let (client, count) = (self.any_client(), self.pick(&[3, 40, 40]));
         self.push(Step::Poll { client, queue: 0, count, settling: Settling::Reject });
     }
 
@@ -143,6 +143,7 @@ impl Drawer {
             0 => self.add_all(&[Self::publish, Self::bridge, Self::wait, Self::bridge]),
             1 if let Some(removal) = self.remove_argument(0) => {
                 self.doom_messages(false);
+                let removal = self.pick(&[removal.clone(), removal, Action::DeleteExchange]);
                 self.push_order(0, removal);
                 self.push(Step::Wait(6_000));
             }
@@ -229,7 +230,7 @@ impl Drawer {
     fn run_short(&mut self) {
         if self.random.one_in(2) {
             self.add(Self::consume);
-            self.random.one_in(2).then(|| self.add(Self::stall));
+            self.random.one_in(2).then(|| self.add_any(&[Self::stall, Self::stop_reading]));
         }
         self.add(Self::fill_memory);
     }
@@ -296,7 +297,15 @@ impl Drawer {
     }
 
     fn fail_under_traffic(&mut self) {
-        self.add_any(&[Self::consume, Self::consume, Self::consume, Self::work]);
+        if self.random.one_in(5) {
+            self.add(Self::work);
+        } else {
+            let client = self.any_client();
+            self.push_consumer(
+                client,
+                &[Settling::Acknowledge, Settling::Automatic, Settling::Automatic, Settling::Mixed],
+            );
+        }
         self.add_any(&[Self::fault, Self::crash]);
     }
 

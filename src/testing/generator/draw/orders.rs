@@ -69,8 +69,16 @@ impl Drawer {
                 && if is_operator { it.is_for_operators } else { it.policy_key().is_some() }
         };
         let mut settings = settings::draw(&self.mix.settings, queue, is_allowed, &mut self.random);
-        let action = match self.random.below(6) {
+        let action = match self.random.below(8) {
+            // With a lower limit, messages would circle as fast as the broker can pass them on.
+            _ if self.plan.queues[queue].is_retry_queue
+                && let Some(removal) = self.remove_argument(queue) =>
+            {
+                removal
+            }
             5 if let Some(removal) = self.remove_argument(queue) => removal,
+            6 if has_route => Action::DeleteExchange,
+            7 if !is_operator => Action::Overrule(settings),
             0 => Action::DeletePolicy { is_operator },
             1 | 2 => Action::SetPolicy { is_operator, settings },
             _ => {

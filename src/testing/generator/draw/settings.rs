@@ -149,7 +149,9 @@ pub fn use_default_exchange(plan: &mut Plan) {
     let orders = plan.steps.iter_mut().filter_map(|step| match step {
         Step::Administer(Order { queue, action, .. }) | Step::Preview(Order { queue, action, .. }) => {
             match action {
-                Action::SetPolicy { settings, .. } | Action::Update(settings) => Some((*queue, settings)),
+                Action::SetPolicy { settings, .. }
+                | Action::Overrule(settings)
+                | Action::Update(settings) => Some((*queue, settings)),
                 _ => None,
             }
         }

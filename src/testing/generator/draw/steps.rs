@@ -51,6 +51,7 @@ fn kinds_of(focus: Focus, is_cluster: bool) -> (u64, &'static [Kind]) {
                 D::fill_queue,
                 D::crowd,
                 D::leak_channels,
+                D::stop_reading,
                 D::operate,
                 D::give_up,
             ],
@@ -119,7 +120,7 @@ pub(super) fn draw(plan: Plan, mix: Mix, mut random: Random) -> Plan {
     drawer.open();
     drawer.is_opening = false;
     // In a short plan, no later step excuses the loss that an earlier one has caused.
-    let longest = pick(&mut drawer.random, &[1, 3, 8, 20]);
+    let longest = pick(&mut drawer.random, &[1, 1, 3, 8, 20]);
     for _ in 0..drawer.random.below(longest) {
         let kind = pick(&mut drawer.random, &drawer.kinds);
         drawer.add(kind);

@@ -145,6 +145,7 @@ fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>
         },
         has_heartbeats: random.one_in(2),
         is_mqtt_3: protocol == Mqtt && random.one_in(4),
+        resubscribes: session.is_some() && random.one_in(2),
         has_will: session.is_some() && random.one_in(2),
     }
 }

@@ -135,10 +135,18 @@ impl Model {
             }
             Action::SetPolicy { is_operator: true, settings } => self.queues[queue].add_settings(settings),
             Action::SetPolicy { settings, .. } => {
-                let has_route = settings.contains_key(EXCHANGE) && (is_done || state.routes[1]);
+                let has_route =
+                    settings.contains_key(EXCHANGE) && ((is_done && !state.is_overruled) || state.routes[1]);
                 self.change_route(queue, 1, has_route);
                 self.queues[queue].add_settings(settings);
             }
+            Action::Overrule(settings) => {
+                let has_route = settings.contains_key(EXCHANGE) && (is_done || state.routes[1]);
+                state.is_overruled = true;
+                self.change_route(queue, 1, has_route);
+                self.queues[queue].add_settings(settings);
+            }
+            Action::DeleteExchange => (state.has_lost_exchange, state.routed_since) = (true, None),
             Action::DeletePolicy { is_operator: false } => self.change_route(queue, 1, false),
             Action::Update(settings) => {
                 if let Some(exchange) = settings.get(EXCHANGE) {
@@ -213,6 +221,6 @@ impl Model {
         let state = &mut self.queues[queue];
         state.routes[origin] = has_route;
         let since = state.routed_since.unwrap_or(self.messages.len());
-        state.routed_since = state.routes.contains(&true).then_some(since);
+        state.routed_since = (state.routes.contains(&true) && !state.has_lost_exchange).then_some(since);
     }
 }

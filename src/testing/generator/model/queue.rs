@@ -81,6 +81,10 @@ pub struct QueueState {
     pub had_paused_consumer: bool,
     /// Whether its arguments and its policy certainly name a dead-letter exchange.
     pub(super) routes: [bool; 2],
+    /// Whether a second policy may apply instead of the first.
+    pub(super) is_overruled: bool,
+    /// Whether the exchange for its dead letters may have been deleted.
+    pub has_lost_exchange: bool,
     pub(super) last_used: u64,
     history: Vec<(String, Value)>,
 }
@@ -112,6 +116,8 @@ impl QueueState {
             promise: None,
             had_paused_consumer: false,
             routes: [has_route, false],
+            is_overruled: false,
+            has_lost_exchange: false,
             last_used: now,
             history: queue.arguments.clone().into_iter().collect(),
             queue,

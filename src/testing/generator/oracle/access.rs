@@ -30,7 +30,7 @@ fn is_permitted_to_contractor(model: &Model, action: &Action) -> Option<bool> {
     let is_metadata = action.changes_settings() || matches!(action, Delete | Unbind | Pause);
     match action {
         // A policymaker needs only an entry for the virtual host.
-        SetPolicy { .. } | DeletePolicy { .. } if keeps_entry => Some(true),
+        SetPolicy { .. } | Overrule(_) | DeletePolicy { .. } if keeps_entry => Some(true),
         Bridge | PauseBridge | ResumeBridge | RestartBridge | DeleteBridge if keeps_entry => None,
         // Even a node that is cut off accepts no change of the cluster metadata by outdated permissions.
         _ if is_whole && is_metadata && revoked.is_committed => Some(false),
@@ -45,7 +45,8 @@ fn is_permitted_to_contractor(model: &Model, action: &Action) -> Option<bool> {
 
 fn is_permitted(model: &Model, Order { user, queue, action, .. }: &Order) -> Option<bool> {
     use Action::*;
-    let may_be_reserved = !matches!(action, Browse | Summary | SetPolicy { .. } | DeletePolicy { .. });
+    let may_be_reserved =
+        !matches!(action, Browse | Summary | SetPolicy { .. } | Overrule(_) | DeletePolicy { .. });
     match (user, action) {
         (User::Administrator, _) => Some(true),
         _ if may_be_reserved && model.is_reserved(*user, *queue) => Some(false),

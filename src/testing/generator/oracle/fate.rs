@@ -3,7 +3,7 @@
 use super::jobs;
 use super::reasons::Reasons;
 use crate::model::{Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
-use crate::plan::Publishing;
+use crate::plan::{Publishing, Revocation};
 use crate::report::{reach, record};
 use serde_json::Value;
 
@@ -114,9 +114,17 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     }
 }
 
+fn describe_forbidden_bridge(model: &Model) -> &'static str {
+    if model.revoked.is_some_and(|it| it.kind == Revocation::ReplaceUser) {
+        "access: a bridge continues with the rights of a new user of the same name"
+    } else {
+        "access: a bridge continues after a revocation"
+    }
+}
+
 fn describe_early_death(chain: &[Reasons<'_>], message: &Message) -> &'static str {
     match chain {
-        [first, ..] if first.is_bridge_forbidden(message) => "access: a bridge continues after a revocation",
+        [first, ..] if first.is_bridge_forbidden(message) => describe_forbidden_bridge(first.model),
         [first, ..] if first.model.has_wrong_clock => EARLY_EXPIRY,
         [source, target, ..] if source.state.is_bridged && target.state.dead_letters_refusals() => {
             "fate: a full queue dead-letters each attempt of a bridge"
@@ -191,6 +199,8 @@ fn explain(
         "fate: a delay does not end by a wrong clock"
     } else if may_be_early {
         EARLY_EXPIRY
+    } else if chain[0].is_bridge_forbidden(message) {
+        describe_forbidden_bridge(model)
     } else {
         loss
     })
@@ -203,6 +213,11 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
         Losses::default(),
         chain.len() <= 2 && chain[1..].iter().all(|it| model.all_consumers(it.queue).count() <= 1),
     );
+    let may_lack_route = |it: &QueueState| it.routed_since.is_none() || model.has_retry_loop(queue);
+    let may_wait = chain.iter().any(|Reasons { state, .. }| {
+        state.may_never_accept()
+            || (state.had("x-dead-letter-strategy", "at-least-once") && may_lack_route(state))
+    });
     let promised = model.queues[queue].promise.map_or(0, |promise| promise.messages);
     for (number, message, entry) in model.entries(queue) {
         let detail = format_args!("message {number} in queue {queue}: {message:?}");
@@ -217,9 +232,7 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
             reach(format!("fate: {reason}"));
             continue;
         }
-        losses.counted += u64::from(
-            message.status == Status::Confirmed && !chain.iter().any(|it| it.state.may_never_accept()),
-        );
+        losses.counted += u64::from(message.status == Status::Confirmed && !may_wait);
         match explain(&chain, (number, message, entry)) {
             Ok((position, reason)) => {
                 let is_by_limit = position == 0 && matches!(reason, "expired" | Reasons::LENGTH_LIMIT);

@@ -3,7 +3,7 @@
 
 use crate::client::Client;
 use crate::model::{Entry, Message};
-use crate::plan::MIB;
+use crate::plan::{MIB, Role};
 use crate::report::{Checked, record, violation};
 use crate::world::World;
 
@@ -42,6 +42,8 @@ fn describe(world: &World, node: usize, limit: u64) -> &'static str {
         "by many publishers"
     } else if world.site.is_disk_full(node) && model.messages.iter().any(|it| has_entry(it, &passes_on)) {
         "by dead letters at a full disk"
+    } else if model.queues.iter().any(|it| it.queue.role != Role::Work && it.has("x-last-value-key")) {
+        "by dead letters for a last-value queue"
     } else {
         "for another reason"
     }

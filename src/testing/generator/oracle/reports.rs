@@ -27,14 +27,20 @@ struct Source {
 
 /// The finding that reports the discards of a source, unless the plan has said that they are expected.
 fn finding_for(model: &Model, source: &Source) -> Option<&'static str> {
-    let is_reported = |it: &QueueState| !it.had("x-discards", "expected") && !it.may_have_gone();
+    let is_dead_letter = source.reason.starts_with("dead_letter_");
+    // A route that was added later has removed the cause.
+    let is_reported = |it: &QueueState| {
+        !it.had("x-discards", "expected")
+            && !it.may_have_gone()
+            && (is_dead_letter || !it.has("x-dead-letter-exchange"))
+    };
     let is_queue = source.kind == "queue"
         && model.queues.iter().any(|it| it.queue.name == source.name && is_reported(it));
     match &*source.reason {
         "unroutable" => Some("unroutable"),
         "length_limit" if is_queue => Some("limit_drops"),
         "expired" | "rejected" | "delivery_limit" if is_queue => Some("discards"),
-        reason if is_queue && reason.starts_with("dead_letter_") => Some("dead_letters_lost"),
+        _ if is_queue && is_dead_letter => Some("dead_letters_lost"),
         _ => None,
     }
 }

@@ -9,6 +9,8 @@ use crate::world::World;
 
 /// Milliseconds within which the broker notices that a client has gone, and publishes its will.
 const NOTICED_AFTER: u64 = 45_000;
+/// Each topic costs a pass over all messages.
+const MOST_TOPICS: usize = 20;
 /// Milliseconds after which the wills of a lost node are published.
 const LATE_WILL: u64 = 7_000;
 
@@ -56,6 +58,7 @@ pub fn check_values(world: &mut World) -> Checked {
     let mut topics: Vec<String> = retained.filter_map(|it| Some(it.address.topic()?.to_owned())).collect();
     topics.sort_unstable();
     topics.dedup();
+    topics.drain(..topics.len().saturating_sub(MOST_TOPICS));
     if topics.is_empty() || world.model.is_restored {
         return Ok(());
     }

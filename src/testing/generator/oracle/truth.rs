@@ -52,7 +52,9 @@ pub fn findings_of(world: &mut World, node: usize) -> Checked<Vec<Finding>> {
     findings.iter().for_each(|finding| reach(format!("finding: {}", finding.code)));
     // It reports an event, which the plan has asked for.
     let is_chosen = world.model.queues.iter().any(|it| {
-        it.queue.is_retry_queue || (it.queue.role != Role::Work && (it.may_reject() || it.may_have_gone()))
+        it.queue.is_retry_queue
+            || it.has_lost_exchange
+            || (it.queue.role != Role::Work && (it.may_reject() || it.may_have_gone()))
     });
     findings.retain(|finding| !is_chosen || finding.code != "dead_letters_lost");
     // Every plan has the user `stranger`.

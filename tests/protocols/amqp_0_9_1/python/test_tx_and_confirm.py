@@ -157,6 +157,20 @@ def test_a_commit_beyond_a_queues_limit_is_refused(connection, tx, names, overfl
     assert depth(other, limited) == 0
 
 
+@pytest.mark.fairlead_only("RabbitMQ keeps what had room")
+def test_a_refused_commit_counts_as_one_failed_delivery(connection, tx, names):
+    jobs, full, other = names.queue(), names.queue(), connection.channel()
+    other.queue_declare(jobs, durable=True, arguments={"x-queue-type": "quorum", "x-delivery-limit": 1})
+    other.queue_declare(full, arguments={"x-max-length": 0, "x-overflow": "reject-publish"})
+    other.basic_publish("", jobs, b"job")
+    Inbox(tx, jobs).wait(1)
+    tx.basic_publish("", full, b"result")
+    tx.basic_ack(1)
+    with channel_refused(406):
+        tx.tx_commit()
+    assert get_one(other, jobs).properties.headers["x-delivery-count"] == 1
+
+
 def test_confirm_select_twice_keeps_the_numbering(raw, queue):
     one = raw()
     one.open_channel()
