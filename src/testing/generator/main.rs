@@ -4,7 +4,7 @@
 //! - `plan`: a run as data. `draw` generates one, `shrink` reduces one, `validate` checks one, and `kept` stores
 //!   them.
 //! - `search`: runs plans in child processes.
-//! - `world`, `setup`, `steps`, `actions`, `http_messages`, `faults`: the run of one plan.
+//! - `world`, `setup`, `steps`, `actions`, `http`, `http_messages`, `faults`: the run of one plan.
 //! - `site`, `os`: the brokers, and the machines under them.
 //! - `client`: clients that send bytes.
 //! - `model`, `oracle`: the facts of a run, and the rules for them. `bug` shows that the rules can fail.
@@ -17,6 +17,7 @@ mod client;
 mod coverage;
 mod draw;
 mod faults;
+mod http;
 mod http_messages;
 mod kept;
 mod model;

@@ -157,6 +157,8 @@ pub enum User {
     Writer,
     /// A stored user that may do everything until [`Step::Revoke`].
     Contractor,
+    /// A configured policymaker that may do everything in another virtual host.
+    Neighbour,
     /// A configured user that states no permissions.
     Stranger,
     /// The administrator, who sends its password without TLS from another machine or through a service mesh.
@@ -173,6 +175,7 @@ impl User {
             User::Reader => "reader",
             User::Writer => "writer",
             User::Contractor => "contractor",
+            User::Neighbour => "neighbour",
             User::Stranger => "stranger",
         }
     }

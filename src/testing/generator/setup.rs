@@ -50,7 +50,7 @@ impl World {
         self.demand(0, "DELETE /api/vhosts/%2F", "")?;
         self.demand(0, "PUT /api/vhosts/%2F", "{}")?;
         let user = json!({"password": User::PASSWORD, "tags": "management"}).to_string();
-        for name in [User::Reader, User::Writer, User::Stranger].map(User::name) {
+        for name in [User::Reader, User::Writer, User::Neighbour, User::Stranger].map(User::name) {
             self.demand(0, &format!("PUT /api/users/{name}"), &user)?;
         }
         self.demand(0, "PUT /api/permissions/%2F/admin", ALL_PERMISSIONS)?;

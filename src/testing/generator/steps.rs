@@ -1,8 +1,8 @@
 //! Runs a plan: its setup, its steps, and then the oracles.
 
 use crate::client::Task;
-use crate::model::Revoked;
-use crate::oracle::{census, fate, memory, progress, reports, service, truth, warnings};
+use crate::model::{Revoked, Right};
+use crate::oracle::{access, census, fate, memory, progress, reports, service, truth, warnings};
 use crate::plan::{Profile, Protocol, Publishing, Revocation, Settling, Step, User};
 use crate::report::{Checked, note};
 use crate::setup::{CONTRACTOR, CONTRACTOR_PERMISSIONS};
@@ -52,6 +52,7 @@ impl World {
         census::check(self)?;
         reports::check_findings(self)?;
         service::check_bystander(self)?;
+        access::check_isolation(self)?;
         note(format_args!("the faults end"));
         progress::check_recovery(self)?;
         let now = self.now();
@@ -171,6 +172,10 @@ impl World {
     fn revoke(&mut self, kind: Revocation) -> Checked {
         if self.model.revoked.is_some() || !self.has_contractor() {
             return Ok(());
+        }
+        // The console has a session instead of the password. Without an entry, the user can do nothing with either.
+        if kind.takes(Right::Write) && kind != Revocation::EmptyPatterns && self.plan.seed.is_multiple_of(2) {
+            self.open_session(User::Contractor)?;
         }
         self.model.revoked = Some(Revoked { kind, is_committed: false, known_since: None });
         // The broker removes the filters that a session may no longer have.

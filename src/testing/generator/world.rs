@@ -2,18 +2,16 @@
 
 use crate::actions::Previewed;
 use crate::client::{Client, Task};
-use crate::coverage;
+use crate::http::text;
 use crate::model::Model;
 use crate::oracle::{disk, memory};
 use crate::os;
 use crate::plan::{Fault, Plan, Profile, Publishing, User};
-use crate::report::{Checked, note, reach, violation};
-use crate::site::{Port, Site, Target};
-use base64::prelude::{BASE64_STANDARD, Engine};
-use serde::de::DeserializeOwned;
+use crate::report::{Checked, violation};
+use crate::site::{Site, Target};
 
 /// Milliseconds that a request over HTTP or a start may take.
-const TIMEOUT: u64 = 60_000;
+pub const TIMEOUT: u64 = 60_000;
 
 pub struct World {
     pub plan: Plan,
@@ -32,6 +30,8 @@ pub struct World {
     /// Whether another fault could stop a group.
     pub has_lost_replicas: bool,
     pub previewed: Option<Previewed>,
+    /// The user who has a session of the HTTP API, and the headers that name it.
+    pub session: Option<(User, String)>,
     /// When the clients last moved bytes, and when they or a disk last did.
     last_progress: u64,
     last_work: u64,
@@ -51,6 +51,7 @@ impl World {
             forgotten: None,
             has_lost_replicas: false,
             previewed: None,
+            session: None,
             last_progress: 0,
             last_work: 0,
             plan,
@@ -131,46 +132,6 @@ impl World {
         self.run_until(TIMEOUT, is_quiet).map(drop)
     }
 
-    /// Sends an HTTP request. Returns the status and the body, or status 0 without a response.
-    pub fn http_as(&mut self, user: User, node: usize, request: &str, body: &str) -> Checked<(u16, Vec<u8>)> {
-        let (mut socket, length) = (self.site.connect(node, Port::Http), body.len());
-        let login = BASE64_STANDARD.encode(format!("{}:{}", user.name(), User::PASSWORD));
-        let headers = format!(
-            "authorization: Basic {login}\r\nprefer: return=representation\r\ncontent-type: application/json\r\ncontent-length: {length}"
-        );
-        socket.output = format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}").into_bytes();
-        self.run_until(TIMEOUT, |_| {
-            socket.write();
-            socket.read();
-            socket.has_ended
-        })?;
-        let end = socket.input.windows(4).position(|it| it == b"\r\n\r\n").filter(|_| socket.has_ended);
-        let body = end.map(|end| socket.input.split_off(end + 4)).unwrap_or_default();
-        let status =
-            end.and_then(|_| str::from_utf8(socket.input.get(9..12)?).ok()?.parse().ok()).unwrap_or(0);
-        note(format_args!("{request} on node {node}: {status} {}", text(&body)));
-        if let (200..300, Some(route)) = (status, coverage::route(request)) {
-            reach(route.to_owned());
-        }
-        Ok((status, body))
-    }
-
-    /// Sends a request as the administrator, which must succeed.
-    pub fn demand(&mut self, node: usize, request: &str, body: &str) -> Checked<Vec<u8>> {
-        match self.http_as(User::Administrator, node, request, body)? {
-            (200..300, body) => Ok(body),
-            (status, body) => {
-                violation(format!("progress: {request} fails"), format_args!("{status} {}", text(&body)))
-            }
-        }
-    }
-
-    pub fn get<T: DeserializeOwned>(&mut self, node: usize, path: &str) -> Checked<T> {
-        let body = self.demand(node, &format!("GET {path}"), "")?;
-        serde_json::from_slice(&body)
-            .or_else(|error| violation(format!("content: {path} cannot be decoded"), error))
-    }
-
     /// Whether any node reports an alarm. Findings follow only after some seconds.
     pub fn has_alarm(&mut self) -> Checked<bool> {
         // Other columns, such as the process id, differ between two runs of a plan.
@@ -193,9 +154,4 @@ impl World {
         }
         Ok(())
     }
-}
-
-/// The beginning of a response, for the trace.
-fn text(body: &[u8]) -> &str {
-    body[..body.len().min(3_000)].utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }

@@ -56,6 +56,12 @@ impl Drawer {
     pub(super) fn publish_with(&mut self, change: impl FnOnce(&mut Batch)) -> Step {
         let (client, count, size) =
             (self.client(), self.pick(&[1, 5, 5, 30, 30, 300]), self.pick(&[8, 200, 5_000]));
+        // A queue works through a backlog in steps, and a longer one leaves memory.
+        let (count, size) = match self.random.below(if self.is_opening { 40 } else { 400 }) {
+            0 => (12_000, 2_000),
+            1..4 => (2_500, 8),
+            _ => (count, size),
+        };
         let mut batch = self.batch(client, count, size);
         change(&mut batch);
         Step::Publish { client, batch }

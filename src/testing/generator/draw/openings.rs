@@ -135,7 +135,13 @@ impl Drawer {
 
     fn reject(&mut self) {
         let (client, count) = (self.any_client(), self.pick(&[3, 40, 40]));
-        self.push(Step::Poll { client, queue: 0, count, settling: Settling::Reject });
+        let settling = Settling::Reject;
+        if self.random.one_in(4) {
+            self.push(Step::Consume { client, queue: 0, prefetch: 0, settling, is_selective: false });
+            self.push(Step::Close { client });
+        } else {
+            self.push(Step::Poll { client, queue: 0, count, settling });
+        }
     }
 
     fn make_dead_letters(&mut self) {

@@ -9,7 +9,8 @@ use serde_json::Value;
 impl Drawer {
     /// Mostly by the administrator, and often with a preview.
     pub(super) fn order(&mut self, queue: usize, action: Action) -> Step {
-        let others = [User::Reader, User::Writer, User::Contractor, User::Contractor, User::Stranger];
+        let others =
+            [User::Reader, User::Writer, User::Contractor, User::Contractor, User::Neighbour, User::Stranger];
         let user = if self.random.one_in(8) { self.pick(&others) } else { User::Administrator };
         let step =
             if action.has_preview() && self.random.one_in(2) { Step::Preview } else { Step::Administer };

@@ -108,7 +108,8 @@ fn profile(mix: &Mix, random: &mut Random, nodes: usize, queues: &mut Vec<Queue>
         Mqtt => Publishing::ExactlyOnce,
         _ => Publishing::Transactions,
     };
-    let limited = [Contractor, Contractor, Contractor, Contractor, Reader, Writer, Stranger, Remote];
+    let limited =
+        [Contractor, Contractor, Contractor, Contractor, Reader, Writer, Neighbour, Stranger, Remote];
     let user = if mix.has(Focus::Access, 10, random) && random.one_in(2) {
         pick(random, &limited)
     } else {

@@ -35,7 +35,7 @@ impl Model {
     /// If the user certainly lacks a right: the first message and the time from which that holds.
     pub fn denied_since(&self, user: User, right: Right) -> Option<(usize, u64)> {
         match (user, right) {
-            (User::Stranger | User::Remote, _)
+            (User::Neighbour | User::Stranger | User::Remote, _)
             | (User::Reader, Right::Write)
             | (User::Writer, Right::Read) => Some((0, 0)),
             (User::Contractor, _) => self.revoked.filter(|it| it.kind.takes(right))?.known_since,

@@ -4,7 +4,8 @@
 use crate::client::Task;
 use crate::model::{Model, Right};
 use crate::plan::{Action, Order, Profile, Revocation, User};
-use crate::report::{Checked, violation};
+use crate::report::{Checked, record, violation};
+use crate::world::World;
 
 pub fn check_success(task: &Task, is_forbidden: bool) -> Checked {
     if is_forbidden {
@@ -54,7 +55,7 @@ fn is_permitted(model: &Model, Order { user, queue, action, .. }: &Order) -> Opt
         (_, CloseConnections | Replicate) => Some(false),
         (User::Contractor, _) => is_permitted_to_contractor(model, action),
         (User::Reader, _) => Some(only_reads(action)),
-        (User::Writer | User::Stranger | User::Remote, _) => Some(false),
+        (User::Writer | User::Neighbour | User::Stranger | User::Remote, _) => Some(false),
     }
 }
 
@@ -66,6 +67,33 @@ pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
         (500, _) => violation("progress: an action causes an internal error", detail),
         _ => Ok(()),
     }
+}
+
+/// No list shows the queues of the plan to the user of another virtual host.
+pub fn check_isolation(world: &mut World) -> Checked {
+    const LISTS: [&str; 9] = [
+        "queues",
+        "bindings",
+        "consumers",
+        "policies",
+        "operator-policies",
+        "bridges",
+        "findings",
+        "discards",
+        "overview",
+    ];
+    if world.is_rabbitmq || !world.plan.clients.iter().any(|it| it.user != User::Administrator) {
+        return Ok(());
+    }
+    for path in LISTS.map(str::to_owned).into_iter().chain(LISTS.map(|list| format!("{list}/%2F"))) {
+        let (status, body) =
+            world.http_as(User::Neighbour, world.healthy_node(), &format!("GET /api/{path}"), "")?;
+        let body = String::from_utf8_lossy(&body);
+        if status == 200 && world.plan.queues.iter().any(|it| body.contains(&format!("{:?}", it.name))) {
+            record("access: a list shows a queue of another virtual host", path);
+        }
+    }
+    Ok(())
 }
 
 pub fn check_delivery(model: &Model, profile: Profile, message: usize) -> Checked {

@@ -91,13 +91,16 @@ impl Target {
 fn configuration(plan: &Plan, node: usize, address: impl Fn(usize) -> String) -> Value {
     let (password, read) = (User::PASSWORD, json!([{"vhost": "/", "read": ".*"}]));
     let write = json!([{"vhost": "/", "write": ".*"}]);
+    let other = json!([{"vhost": "other", "configure": ".*", "write": ".*", "read": ".*"}]);
     let mut configuration = json!({
+        "topology": {"vhosts": [{"name": "other"}]},
         "memory": {"limit": plan.memory_mib * MIB},
         "listeners": {"busy_poll": false},
         "users": [
             {"name": User::Administrator.name(), "password": password, "tags": ["administrator"]},
             {"name": User::Reader.name(), "password": password, "tags": ["management"], "permissions": read},
             {"name": User::Writer.name(), "password": password, "tags": ["management"], "permissions": write},
+            {"name": User::Neighbour.name(), "password": password, "tags": ["policymaker"], "permissions": other},
             {"name": User::Stranger.name(), "password": password, "tags": ["management"]},
         ],
     });
