@@ -408,6 +408,8 @@ impl Session {
             }
             Task::Commit => model.set_status(&messages, Status::Confirmed),
             Task::Rollback => model.set_status(&messages, Status::Void("it was rolled back")),
+            // AMQP 1.0 still answers after it has ended the link of a refused message.
+            Task::RoundTrip if self.is_closed => {}
             Task::RoundTrip => model.set_status(&messages, Status::Unopposed),
             Task::Publish(_)
             | Task::Poll { .. }

@@ -1,5 +1,6 @@
 //! The reasons for which the manual lets a message leave a queue without reaching a consumer.
 
+use super::service;
 use crate::model::{
     Address, Delivery, Entry, Message, Model, Outcome, QueueState, Removal, Right, Status, TOLERANCE,
 };
@@ -22,6 +23,7 @@ pub struct Reasons<'a> {
     pub source: &'a QueueState,
     pub now: u64,
     pub may_be_full: bool,
+    may_be_short: bool,
     /// The messages with each key that the queue may have stored.
     by_key: BTreeMap<u64, Vec<(usize, &'a Message, &'a Entry)>>,
     /// The consumers whose connections may have ended with deliveries that no client has seen.
@@ -76,6 +78,7 @@ impl<'a> Reasons<'a> {
             source,
             now,
             may_be_full,
+            may_be_short: service::may_be_short(model),
             by_key,
             lost_consumers,
             failed_consumers,
@@ -243,6 +246,7 @@ impl<'a> Reasons<'a> {
     pub fn discard(&self, number: usize, message: &Message, entry: &Entry) -> Option<&'static str> {
         let (state, is_silent) = (self.state, message.status == Status::Unopposed);
         let deduplicates = state.has("x-message-deduplication") || WINDOWS.iter().any(|name| state.has(name));
+        let is_mqtt = self.model.connections[message.connection].profile.protocol == Protocol::Mqtt;
         let twins = || self.by_key[&message.key].iter().filter(|twin| twin.0 != number);
         // The messages of one publisher arrive in order, unless something holds one back.
         let is_ordered = |twin: &Message| {
@@ -269,6 +273,7 @@ impl<'a> Reasons<'a> {
         entry.excuse.or(first_that_applies([
             (self.has_removal(message, entry, false), "purged"),
             ((is_silent || self.feeder().is_some()) && self.may_refuse_for_good(), "refused by a full queue"),
+            (is_silent && is_mqtt && self.may_be_short, "QoS 0 during a shortage"),
             (is_silent && self.model.has_quota, "refused by a quota"),
             (is_silent && message.delay > 0 && state.has("x-max-delayed"), "limit on delays"),
             (state.is_stream() && (self.may_be_full || self.model.has_wrong_clock), "retention"),
