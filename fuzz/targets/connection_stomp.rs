@@ -35,7 +35,6 @@ impl Client for Browser {
             max_transactions: 2,
             max_unsettled: 8,
             acknowledgement_timeout: Duration::from_secs(1800),
-            is_node: false,
         };
         Connection::new(
             Arc::new(settings),

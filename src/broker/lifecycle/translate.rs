@@ -177,7 +177,6 @@ pub fn amqp_0_10(
         session_timeout_max: timeouts.session,
         session_replay_bytes: limits.session_replay_bytes,
         handshake_timeout: timeouts.handshake,
-        is_node: config.cluster.is_some(),
         failover,
         identity: bridges.identity_cell(),
         ..of_0_10::ConnectionConfig::default()
@@ -280,7 +279,6 @@ pub fn stomp(config: &Config, bridges: &Bridges) -> fairlead_stomp::Settings {
         max_transactions: config.limits.channels_per_connection,
         max_unsettled: config.limits.unsettled_per_consumer,
         acknowledgement_timeout: config.timeouts.acknowledgement,
-        is_node: config.cluster.is_some(),
     }
 }
 

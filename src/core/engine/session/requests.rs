@@ -287,19 +287,14 @@ impl Connection {
     }
 
     fn commit_locally(&mut self, session: SessionId, settlements: Vec<(Outcome, Vec<Unsettled>)>, now: Time) {
-        let deliveries = self.caller.outbox().deliveries();
         let (result, recorded) =
             with_recorded_position(|| self.transacting().commit(session, settlements, now));
         self.publisher.backlog().add(recorded);
-        if let Err(refusal) = result {
-            // The session must end before it is sent its returned deliveries again, or these would fail twice.
-            let reply = Event::Reply { session, result: Err(refusal) };
-            return self.caller.outbox().send_behind(deliveries, reply);
-        }
         // A commit that has recorded nothing may still have deleted a queue.
         let recorded = recorded.or_else(|| self.last_change());
-        let reply =
-            self.caller.delay_until_durable(recorded, Event::Reply { session, result: Ok(Reply::Done) });
+        let reply = self
+            .caller
+            .delay_until_durable(recorded, Event::Reply { session, result: result.map(|()| Reply::Done) });
         // The reply must follow the returned messages, which are in the outbox.
         reply.into_iter().for_each(|reply| self.caller.send_later(reply));
     }

@@ -7,44 +7,25 @@ use crate::session::{Session, State};
 use crate::spec::connection::Heartbeat;
 use crate::spec::execution;
 use crate::spec::message::{Accept, Flow, Reject, Release, Transfer};
-use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, has_publish_of};
+use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
 
-impl Connection {
-    /// Whether a frame begins a command that must wait for the result of earlier transfers, because a refused transfer
-    /// ends its session. A settlement waits only for those of its own session.
-    #[inline]
-    fn waits_for_transfers(&mut self, frame: &frame::Frame<'_>, batch: &Batch<'_>) -> bool {
-        if frame.kind != SegmentKind::Command || !frame.has(frame::FIRST_FRAME) {
-            return false;
-        }
-        match code_of(frame.payload) {
+/// Whether a frame begins a command that must wait for the result of the transfers in the batch, because a refused transfer
+/// ends its session. A settlement waits only for those of its own session.
+fn waits_for_transfers(frame: &frame::Frame<'_>, batch: &Batch<'_>) -> bool {
+    frame.kind == SegmentKind::Command
+        && frame.has(frame::FIRST_FRAME)
+        && match code_of(frame.payload) {
             Transfer::CODE | Flow::CODE | execution::Sync::CODE => false,
             Accept::CODE | Reject::CODE | Release::CODE => {
-                let session = SessionId(frame.channel);
-                self.settling = self.may_be_refused_later(session).then_some(session);
-                self.settling.is_some() || has_publish_of(&batch.complete, session)
+                batch.complete.iter().rev().any(|publish| publish.session.0 == frame.channel)
             }
-            _ => !batch.complete.is_empty(),
+            _ => true,
         }
-    }
-
-    /// A single broker refuses a transfer at once, but a node has to hear from the queue's leader or owner.
-    #[inline]
-    fn may_be_refused_later(&self, session: SessionId) -> bool {
-        let is_unconfirmed = |it: &Session| it.state == State::Attached && !it.completed.is_all_complete();
-        self.config.is_node && self.sessions.get(&session.0).is_some_and(is_unconfirmed)
-    }
-
-    /// Whether the input waits for a reply or a confirm.
-    #[inline]
-    fn is_held_up(&self) -> bool {
-        self.is_held_up_by_reply() || self.settling.is_some_and(|session| self.may_be_refused_later(session))
-    }
 }
 
 impl Adapter for Connection {
@@ -80,7 +61,9 @@ impl Adapter for Connection {
     ) -> Decoded<ProtocolError> {
         match frame::decode(bytes, self.frame_max()) {
             Ok(None) => Decoded::Incomplete,
-            Ok(Some((frame, _))) if self.waits_for_transfers(&frame, batch) => Decoded::NeedsFlush,
+            Ok(Some((frame, _))) if !batch.complete.is_empty() && waits_for_transfers(&frame, batch) => {
+                Decoded::NeedsFlush
+            }
             Ok(Some((frame, length))) => Decoded::Frame {
                 length,
                 session: SessionId(frame.channel),
@@ -181,7 +164,7 @@ impl Adapter for Connection {
 
     #[inline]
     fn wants_input(&self) -> bool {
-        !self.is_held_up()
+        !self.is_held_up_by_reply()
             && self.attaching.is_none()
             && !self.flow.stalled
             && self.replies.pending() < REPLIES_BOUND
@@ -189,17 +172,16 @@ impl Adapter for Connection {
 
     #[inline]
     fn may_defer_replies(&self) -> bool {
-        self.is_held_up() && self.is_open()
+        self.is_held_up_by_reply() && self.is_open()
     }
 
     fn defer_replies(&mut self) -> Vec<SessionId> {
         self.pending_replies.iter_mut().for_each(|pending| pending.is_deferred = true);
-        self.pending_replies.iter().map(|pending| pending.session).chain(self.settling.take()).collect()
+        self.pending_replies.iter().map(|pending| pending.session).collect()
     }
 
     fn awaits_reply(&self, session: SessionId) -> bool {
         self.pending_replies.iter().any(|pending| pending.session == session)
-            || self.may_be_refused_later(session)
     }
 
     fn peek_frame(&self, bytes: &[u8]) -> Option<(FrameScope, usize)> {

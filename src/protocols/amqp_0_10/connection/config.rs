@@ -49,8 +49,6 @@ pub struct ConnectionConfig {
     pub handshake_timeout: Duration,
     /// The time from our connection.close to the peer's close-ok.
     pub close_timeout: Duration,
-    /// Whether the broker is a node of a cluster.
-    pub is_node: bool,
     /// The source of `known-hosts` and of the exchange `amq.failover`. `None` for a single broker.
     pub failover: Option<Arc<dyn Failover>>,
 }
@@ -77,7 +75,6 @@ impl Default for ConnectionConfig {
             session_replay_bytes: 4 << 20,
             handshake_timeout: Duration::from_secs(10),
             close_timeout: Duration::from_secs(10),
-            is_node: false,
             failover: None,
         }
     }

@@ -84,8 +84,6 @@ pub struct Connection {
     /// The number of requests that cannot wait for the end of the batch.
     urgent: usize,
     pending_replies: VecDeque<PendingReply>,
-    /// The session whose settlement waits in the input for the confirms of its earlier transfers.
-    settling: Option<SessionId>,
     session_events: VecDeque<SessionEvent>,
     /// The channel and name of the session that waits for the caller's answer to its attach.
     attaching: Option<(u16, Box<[u8]>)>,
@@ -163,7 +161,6 @@ impl Connection {
             requests: VecDeque::new(),
             urgent: 0,
             pending_replies: VecDeque::new(),
-            settling: None,
             session_events: VecDeque::new(),
             attaching: None,
             published: VecDeque::new(),

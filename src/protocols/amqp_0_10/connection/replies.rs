@@ -41,6 +41,8 @@ pub(super) enum OnReply {
     SessionFailed(Box<ProtocolError>),
     /// The answer completes the command.
     Completed,
+    /// The same for a commit.
+    Committed,
     /// The command's queue exists, so the actual request can be sent.
     Exists {
         request: Box<Request>,
@@ -135,7 +137,13 @@ impl Connection {
             OnReply::SessionFailed(error) if self.is_open() => self.session_failed(channel, &error),
             OnReply::SessionDetached(_) | OnReply::SessionFailed(_) | OnReply::UnboundAtEnd => {}
             on_reply => {
-                let (number, end) = (number.unwrap_or_default(), SessionEnd::after(&result));
+                // A refused commit has counted the failure of its deliveries, and the session may have them again.
+                let end = if matches!(on_reply, OnReply::Committed) {
+                    SessionEnd::InOrder
+                } else {
+                    SessionEnd::after(&result)
+                };
+                let number = number.unwrap_or_default();
                 let finished = match on_reply {
                     OnReply::Failover(step) => self.failover_answered(channel, number, step, result),
                     on_reply => self.finish(channel, number, on_reply, result),

@@ -54,12 +54,6 @@ impl Completed {
         self.next == self.first
     }
 
-    /// Whether every command that has come is complete.
-    #[inline]
-    pub(crate) fn is_all_complete(&self) -> bool {
-        self.floor == self.next
-    }
-
     /// Handles session.command-point: the next command has this number. The first one may have any number. If
     /// the session can be resumed, commands that were received before are skipped when they come again.
     /// Otherwise they count as new commands, because a client that repeats commands in a new session gives

@@ -133,7 +133,12 @@ impl Connection {
             OnReply::ChannelFailed(error) if self.is_open() => self.channel_failed(session.0, &error),
             OnReply::ChannelClosed | OnReply::ChannelFailed(_) | OnReply::SessionEnded => {}
             other => {
-                let end = SessionEnd::after(&result);
+                // A refused commit has counted the failure of its deliveries, and the channel may have them again.
+                let end = if matches!(other, OnReply::Committed) {
+                    SessionEnd::InOrder
+                } else {
+                    SessionEnd::after(&result)
+                };
                 if let Err(fault) = self.finish(session.0, other, result) {
                     self.handle_error_with(ProtocolError::new(fault, session.0, id), end, now);
                 }

@@ -29,7 +29,6 @@ fn accepted() -> Connection {
         max_transactions: 1,
         max_unsettled: 1,
         acknowledgement_timeout: Duration::ZERO,
-        is_node: false,
     };
     let (connection, transport) = (ConnectionId(1), Transport::plain(true));
     let peer = Peer { connection, transport, names: Names::new(NameKey([0; 16]), connection) };

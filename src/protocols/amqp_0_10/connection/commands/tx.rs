@@ -47,7 +47,7 @@ impl Connection {
         }
         let settlements =
             if deliveries.is_empty() { Vec::new() } else { vec![(Outcome::Accepted, deliveries)] };
-        self.ask_for(context, Request::Commit { settlements }, OnReply::Completed)
+        self.ask_for(context, Request::Commit { settlements }, OnReply::Committed)
     }
 
     /// Rolls back the transaction. Its deliveries stay with the session, which can accept or release them.
