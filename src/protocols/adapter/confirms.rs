@@ -3,6 +3,7 @@
 use fairlead_kernel::Refusal;
 use fairlead_kernel::session::{Event, Verdict};
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// What has become of a publish.
 #[derive(Clone, Debug, PartialEq)]
@@ -61,6 +62,13 @@ impl<T> Confirms<T> {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    /// The numbers from that of the first item that has not succeeded to that of the next item.
+    #[must_use]
+    pub fn unconfirmed(&self) -> Range<u64> {
+        let confirmed = self.waiting.iter().take_while(|it| it.is_decided && !it.fate.is_failure()).count();
+        self.first + confirmed as u64..self.first + self.waiting.len() as u64
     }
 
     /// Adds an item, and returns the confirm number for its publish.

@@ -25,6 +25,7 @@ use fairlead_kernel::session::{
 };
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 /// The server side of one connection, from the end of its protocol header to its close.
@@ -43,6 +44,8 @@ pub trait Adapter: Send + 'static {
     const MAX_FRAMES_PER_READ: usize = usize::MAX;
     /// Whether the client closes the socket first after a clean close.
     const CLIENT_CLOSES_FIRST: bool = false;
+    /// Whether a nack ends its session. Only then is [`Self::unconfirmed`] used.
+    const NACK_ENDS_SESSION: bool = false;
 
     /// The publishes of one read buffer. They borrow from it, so a message is copied only into its queue.
     type Batch<'a>: Default;
@@ -122,6 +125,10 @@ pub trait Adapter: Send + 'static {
     fn has_request(&self) -> bool;
     /// The requests that [`Self::poll_request`] will return. Settlements wait here, and grow, until the next flush.
     fn requests(&self) -> &VecDeque<(SessionId, Request)>;
+    /// The confirm numbers of a session, from the first that is not confirmed to the next. `None` if it has gone.
+    fn unconfirmed(&self, _session: SessionId) -> Option<Range<u64>> {
+        None
+    }
     /// Whether frames may be decoded now. This is false while a reply is outstanding, unless it is deferred.
     fn wants_input(&self) -> bool;
     /// Whether input waits for replies that concern only their own sessions. Only then are the next three methods used.

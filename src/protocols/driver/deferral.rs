@@ -49,10 +49,10 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.deferral.as_ref().is_some_and(|deferral| !deferral.sessions.is_empty())
     }
 
-    /// Whether the socket must not be read until stored frames are decoded.
+    /// Whether the socket must not be read until stored frames are decoded, or held settlements are executed.
     #[inline]
     pub(crate) fn is_input_held(&self) -> bool {
-        self.deferral.as_ref().is_some_and(|deferral| deferral.is_input_held)
+        self.held.blocks_input || self.deferral.as_ref().is_some_and(|deferral| deferral.is_input_held)
     }
 
     /// Holds the input back if frames are stored, and returns whether it does.

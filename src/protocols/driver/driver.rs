@@ -5,6 +5,7 @@
 
 use crate::deferral::Deferral;
 use crate::departure::Departure;
+use crate::held_settlements::HeldSettlements;
 use crate::publish_budget::PublishBudget;
 use crate::publish_memory;
 use crate::sessions::{Sessions, SharedSessions};
@@ -38,6 +39,7 @@ pub struct Driver<A, S = SharedSessions> {
     pub traces: Option<Box<ConnectionTraces>>,
     budget: PublishBudget,
     checked: CheckedSettlements,
+    pub(crate) held: HeldSettlements,
     /// Whether a virtual host is open, and the connection is not announced yet.
     is_opening: bool,
     /// Whether the engine has had a publish or a request in the current iteration.
@@ -60,6 +62,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             traces: ConnectionTraces::if_on(A::NAME, *broker.readers()),
             budget: PublishBudget::default(),
             checked: CheckedSettlements::default(),
+            held: HeldSettlements::default(),
             is_opening: false,
             has_used_engine: false,
             replaced_topology: None,
@@ -91,6 +94,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         let (mut consumed, mut frames) = (0, 0);
         let checks_settlements = self.status.bounds().settling_may_free_ids();
         while self.adapter.wants_input()
+            && !(A::NACK_ENDS_SESSION && self.held.blocks_input)
             && !self.adapter.is_closed()
             && !self.budget.is_spent()
             && frames < A::MAX_FRAMES_PER_READ
@@ -126,7 +130,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
                     self.adapter.handle_error(error, now);
                 }
             }
-            if self.capacity(&mut batch) == 0 || self.adapter.has_request() {
+            // A settlement must not wait for the confirms of later publishes.
+            let may_be_held = self.may_hold() && !self.adapter.requests().is_empty();
+            if self.capacity(&mut batch) == 0 || self.adapter.has_request() || may_be_held {
                 self.flush(&mut batch, engine, now);
             }
         }
@@ -140,6 +146,11 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
             self.status.note_input(now);
         }
         consumed
+    }
+
+    #[inline]
+    fn may_hold(&self) -> bool {
+        A::NACK_ENDS_SESSION && self.held.is_needed
     }
 
     /// Whether the current iteration, which has moved this many bytes, has done no more than a heartbeat does.
@@ -182,6 +193,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         for event in events {
             self.handle_event(event, now);
         }
+        if self.may_hold() && !self.held.is_empty() {
+            self.execute_requests(engine, now);
+        }
     }
 
     #[inline]
@@ -192,6 +206,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         now: Time,
         events: &mut Vec<Event>,
     ) {
+        if A::NACK_ENDS_SESSION {
+            self.held.is_needed = self.deferral.is_some();
+        }
         if self.departure.discard(engine, publishes, now, events) {
             return;
         }
@@ -211,8 +228,16 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.checked = CheckedSettlements::default();
         self.announce_if_open(engine);
         loop {
-            while let Some((session, request)) = self.adapter.poll_request() {
-                self.execute(engine, session, request, now);
+            if self.may_hold() && !self.held.is_empty() {
+                self.release_held(engine, false, now);
+            }
+            while let Some((session, mut request)) = self.adapter.poll_request() {
+                self.departure.keep_jobs(session, &mut request);
+                let request =
+                    if self.may_hold() { self.hold(engine, session, request, now) } else { Some(request) };
+                if let Some(request) = request {
+                    self.execute(engine, session, request, now);
+                }
             }
             if let Some(batch) = self.adapter.poll_batch() {
                 self.publish_owned(&batch, engine, now);
@@ -236,9 +261,14 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         }
     }
 
-    fn execute(&mut self, engine: &mut Connection, session: SessionId, mut request: Request, now: Time) {
+    pub(crate) fn execute(
+        &mut self,
+        engine: &mut Connection,
+        session: SessionId,
+        request: Request,
+        now: Time,
+    ) {
         self.has_used_engine = true;
-        self.departure.keep_jobs(session, &mut request);
         self.status.note_request(&request);
         if let Some(traces) = &mut self.traces {
             traces.note_request(session, &request);
@@ -396,6 +426,10 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
 
     /// Ends the connection in the engine, and returns everything that it held.
     pub fn end(&mut self, engine: &mut Connection, now: Time) {
+        if !self.held.is_empty() {
+            engine.begin_leaving();
+            self.release_held(engine, true, now);
+        }
         let unsettled = S::end(self, engine, now);
         let end = self.adapter.session_end();
         // Messages that the first session returns must not be delivered to the next one.

@@ -4,6 +4,7 @@
 //! - `driver`: passes publishes, requests, events and deliveries between the adapter and the engine. It does no I/O.
 //! - `deferral`: lets other sessions continue while one waits for the cluster.
 //! - `settlement_order`: the settlements that a later publish must not overtake.
+//! - `held_settlements`: those that wait for the confirms of earlier publishes.
 //! - `sessions`: which engine connection serves a session.
 //! - `socket`: the byte stream, which may run through a WebSocket.
 //! - `status`: what the HTTP API shows about the connection, and why it ends.
@@ -15,6 +16,7 @@
 mod deferral;
 mod departure;
 mod driver;
+mod held_settlements;
 mod input;
 mod output_memory;
 mod polling;

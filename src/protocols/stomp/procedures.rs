@@ -26,6 +26,8 @@ pub(crate) struct State {
     pub(crate) reply_queues: BTreeMap<String, String>,
     /// Messages outside transactions whose queue was deleted after this connection had declared it.
     pub(crate) returned: Vec<Arc<Message>>,
+    /// Whether a commit was refused. That has counted the failure of its deliveries, and the others have not failed.
+    pub(crate) has_refused_commit: bool,
     /// A queue that was deleted between the last check of a transaction's queues and its commit.
     pub(crate) deleted_during_commit: Option<String>,
 }
@@ -106,7 +108,8 @@ pub(crate) async fn end_transaction(engine: Engine, name: String, commits: bool)
         let settlements = settlements
             .into_iter()
             .map(|(outcome, taken)| (outcome, taken.iter().map(|it| it.delivery).collect()));
-        engine.ask(session, Request::Commit { settlements: settlements.collect() }).await?;
+        let result = engine.ask(session, Request::Commit { settlements: settlements.collect() }).await;
+        result.inspect_err(|_| engine.with(|state| state.has_refused_commit = true))?;
     } else {
         engine.with(|state| {
             for taken in settlements.into_iter().flat_map(|(_, taken)| taken) {

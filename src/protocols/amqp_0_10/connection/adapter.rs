@@ -7,12 +7,13 @@ use crate::session::{Session, State};
 use crate::spec::connection::Heartbeat;
 use crate::spec::execution;
 use crate::spec::message::{Accept, Flow, Reject, Release, Transfer};
-use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError};
+use fairlead_adapter::{Adapter, ConnectionSummary, Decoded, FrameScope, ReportedError, has_publish_of};
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::SettlementBounds;
 use fairlead_kernel::session::{Delivery, Event, OwnedPublish, Publish, Request, SessionEnd, Unsettled};
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
+use std::ops::Range;
 
 /// Whether a frame begins a command that must wait for the result of the transfers in the batch, because a refused transfer
 /// ends its session. A settlement waits only for those of its own session.
@@ -22,7 +23,7 @@ fn waits_for_transfers(frame: &frame::Frame<'_>, batch: &Batch<'_>) -> bool {
         && match code_of(frame.payload) {
             Transfer::CODE | Flow::CODE | execution::Sync::CODE => false,
             Accept::CODE | Reject::CODE | Release::CODE => {
-                batch.complete.iter().rev().any(|publish| publish.session.0 == frame.channel)
+                has_publish_of(&batch.complete, SessionId(frame.channel))
             }
             _ => true,
         }
@@ -32,6 +33,7 @@ impl Adapter for Connection {
     const NAME: &'static str = "AMQP 0-10";
     // A frame of thirty bytes can make the broker walk through everything that its session holds.
     const MAX_FRAMES_PER_READ: usize = 128;
+    const NACK_ENDS_SESSION: bool = true;
 
     type Batch<'a> = Batch<'a>;
     type Error = ProtocolError;
@@ -129,6 +131,10 @@ impl Adapter for Connection {
 
     fn requests(&self) -> &VecDeque<(SessionId, Request)> {
         &self.requests
+    }
+
+    fn unconfirmed(&self, session: SessionId) -> Option<Range<u64>> {
+        self.sessions.get(&session.0).map(|session| session.completed.incomplete())
     }
 
     fn poll_request(&mut self) -> Option<(SessionId, Request)> {

@@ -6,6 +6,7 @@
 use super::ranges::ranges;
 use crate::codec::{SequenceSet, SequenceSetBuffer, extend};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 /// The most completed commands that are reported again, so that they stay one range in serial arithmetic.
 const TOLD_MOST: u64 = 1 << 30;
@@ -52,6 +53,11 @@ impl Completed {
     /// Whether no command has come yet.
     pub(crate) fn is_new(&self) -> bool {
         self.next == self.first
+    }
+
+    /// The numbers from that of the first incomplete command to that of the next command.
+    pub(crate) fn incomplete(&self) -> Range<u64> {
+        self.floor..self.next
     }
 
     /// Handles session.command-point: the next command has this number. The first one may have any number. If

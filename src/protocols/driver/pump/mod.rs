@@ -323,8 +323,9 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         };
         let count = read?;
         if count == 0 {
-            // The frames of deferred sessions came before the end of the stream, which is read again later.
-            return Ok(if self.driver.hold_input() {
+            // Deferred frames and held settlements came before the end of the stream, which is read again later.
+            let awaits_confirms = !self.driver.held.is_empty() && !self.driver.departure.has_left();
+            return Ok(if self.driver.hold_input() || awaits_confirms {
                 Poll::Pending
             } else {
                 Poll::Ready(Some(TurnEnd::Lost))

@@ -17,6 +17,7 @@ use fairlead_kernel::session::{
 use fairlead_kernel::settings::TimeoutAction;
 use fairlead_kernel::{SessionId, Time};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 /// While this many frames wait for confirms, no more are read.
@@ -97,6 +98,7 @@ fn late_acknowledgement(milliseconds: u64) -> Fault {
 
 impl Adapter for Connection {
     const NAME: &'static str = "STOMP";
+    const NACK_ENDS_SESSION: bool = true;
 
     type Batch<'a> = Batch<'a>;
     type Error = Fault;
@@ -301,6 +303,11 @@ impl Adapter for Connection {
         self.state.requests.is_urgent()
     }
 
+    /// Only transactions have other sessions, and their settlements are part of their commits.
+    fn unconfirmed(&self, _session: SessionId) -> Option<Range<u64>> {
+        (self.phase != Phase::Closed).then(|| self.receipts.unconfirmed())
+    }
+
     fn requests(&self) -> &VecDeque<(SessionId, Request)> {
         self.state.requests.waiting()
     }
@@ -374,6 +381,6 @@ impl Adapter for Connection {
     }
 
     fn session_end(&self) -> SessionEnd {
-        self.end
+        if self.state.has_refused_commit { SessionEnd::InOrder } else { self.end }
     }
 }

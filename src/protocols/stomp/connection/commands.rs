@@ -45,11 +45,9 @@ impl Connection {
     /// batch. The frame is then read again afterwards.
     pub(super) fn prepare(&mut self, head: &Head<'_>, batch: &Batch<'_>) -> Result<bool, Fault> {
         if head.command != "SEND" || self.phase != Phase::Open {
-            // These frames must have no effect if an earlier SEND ends the connection. A single broker refuses one at
-            // once, so its settlements need not wait for the disk.
+            // These frames must have no effect if an earlier SEND ends the connection.
+            self.awaits_receipts = head.command == "COMMIT" && !self.receipts.is_empty();
             let is_settlement = matches!(head.command, "ACK" | "NACK");
-            self.awaits_receipts = !self.receipts.is_empty()
-                && (head.command == "COMMIT" || (is_settlement && self.settings.is_node));
             return Ok(self.awaits_receipts || (is_settlement && !batch.composed.publishes.is_empty()));
         }
         let mut requests = Vec::new();

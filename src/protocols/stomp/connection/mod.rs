@@ -36,8 +36,6 @@ pub struct Settings {
     pub max_unsettled: u32,
     /// How long a message may stay unacknowledged. Zero is no limit.
     pub acknowledgement_timeout: Duration,
-    /// Whether the broker is a node of a cluster.
-    pub is_node: bool,
 }
 
 /// Facts about the client.
