@@ -129,7 +129,10 @@ fn replay(
     kept: &[(String, Kept)],
     arguments: &Arguments,
 ) -> Result<bool, Box<dyn Error>> {
-    let Report { violations, hash, .. } = search::run(&plan, target, arguments.trace)?;
+    let Report { violations, hash, reached } = search::run(&plan, target, arguments.trace)?;
+    if reached.contains(setup::REFUSED_DECLARATION) {
+        println!("the broker has refused a declaration, so the plan lacks that queue; --trace shows why");
+    }
     violations.iter().for_each(|(condition, detail)| println!("the plan fails: {condition}: {detail}"));
     println!("{} violations, hash {hash:016x}", violations.len());
     let newest = violations.keys().min_by_key(|condition| kept::is_known(kept, condition));

@@ -8,6 +8,7 @@ use crate::report::{Checked, reach, violation};
 use crate::world::World;
 use serde_json::json;
 
+pub const REFUSED_DECLARATION: &str = "queue: its declaration is refused";
 pub const CONTRACTOR: &str = "/api/users/contractor";
 pub const CONTRACTOR_PERMISSIONS: &str = "/api/permissions/%2F/contractor";
 /// More retries than any plan has time for.
@@ -97,6 +98,9 @@ impl World {
             return violation("progress: a new broker does not answer a declaration", number);
         }
         self.clients[client].leave(&mut self.model);
+        if !self.model.queues[number].is_declared {
+            reach(REFUSED_DECLARATION.to_owned());
+        }
         let bind = Order { user: User::Administrator, node: queue.node, queue: number, action: Action::Bind };
         match queue.role {
             Role::Work if queue.pattern.is_some() => self.administer(&bind).map(drop),

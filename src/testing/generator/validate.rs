@@ -1,11 +1,14 @@
 //! Finds the mistakes of a plan that was written by hand, which a run would report as faults of the broker.
 
 use crate::draw::settings::{EXCHANGE, ROUTING_KEY};
-use crate::plan::{Batch, Order, Plan, Role, Settling, Step};
+use crate::plan::{Batch, Order, Plan, Profile, Protocol, Publishing, Queue, Role, Settling, Step};
+use fairlead_kernel::settings::Setting;
 use serde_json::Value;
 
 /// The bytes in which a body has the number of its message.
 const LEAST_SIZE: u64 = 8;
+/// A broker does not start with less memory or disk.
+const LEAST_MIB: u64 = 64;
 
 fn check_position(what: &str, position: usize, count: usize) -> Result<(), String> {
     if position < count {
@@ -15,18 +18,34 @@ fn check_position(what: &str, position: usize, count: usize) -> Result<(), Strin
     }
 }
 
+fn check_publishing(&Profile { protocol, publishing, .. }: &Profile) -> Result<(), String> {
+    match (protocol, publishing) {
+        (Protocol::Mqtt, Publishing::ExactlyOnce) => Ok(()),
+        (_, Publishing::ExactlyOnce) | (Protocol::Mqtt | Protocol::Amqp10, Publishing::Transactions) => {
+            Err(format!("the client of {protocol:?} cannot publish with {publishing:?}"))
+        }
+        _ => Ok(()),
+    }
+}
+
 impl Plan {
     /// Returns the place and the cause of the first mistake.
     pub fn validate(&self) -> Result<(), String> {
         if !matches!(self.nodes, 1 | 3) {
             return Err(format!("nodes is {}, expected 1 or 3", self.nodes));
         }
+        if self.memory_mib < LEAST_MIB || self.volume_mib < LEAST_MIB {
+            return Err(format!("expected memory_mib and volume_mib of at least {LEAST_MIB}"));
+        }
         let at = |what: &'static str, position: usize| move |error| format!("{what} {position}: {error}");
         (0..self.queues.len())
             .try_for_each(|queue| self.check_declaration(queue).map_err(at("queue", queue)))?;
         for (position, client) in self.clients.iter().enumerate() {
             let session = client.session.into_iter().try_for_each(|queue| self.check_queue(queue));
-            self.check_node(client.node).and(session).map_err(at("client", position))?;
+            self.check_node(client.node)
+                .and(session)
+                .and(check_publishing(client))
+                .map_err(at("client", position))?;
         }
         self.steps
             .iter()
@@ -50,6 +69,11 @@ impl Plan {
         let queue = &self.queues[position];
         if self.queues[..position].iter().any(|it| it.name == queue.name) {
             return Err(format!("an earlier queue has the name {:?} too", queue.name));
+        }
+        if let Some(name) =
+            queue.arguments.keys().find(|it| Setting::of_argument(it).is_none() && *it != Queue::GROUP_SIZE)
+        {
+            return Err(format!("{name:?} is not an argument of queues"));
         }
         let target = self.queues.iter().find(|it| it.role == Role::DeadLetters { source: position });
         let route = [EXCHANGE, ROUTING_KEY].map(|name| queue.arguments.get(name).and_then(Value::as_str));
