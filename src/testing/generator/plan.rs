@@ -238,6 +238,8 @@ pub struct Batch {
     /// The bytes of a further header.
     pub padding: u64,
     pub has_priorities: bool,
+    /// Whether the messages have the id of a user whose name only begins with that of their publisher.
+    pub is_forged: bool,
     pub is_persistent: bool,
     pub delay: u64,
     /// Whether the messages of a topic wait in the delayed exchange instead of their queues.
@@ -450,6 +452,11 @@ pub enum Step {
         start: Start,
         #[serde(default)]
         settling: Settling,
+    },
+    /// A new client of STOMP subscribes to all topics, for which the broker creates a queue.
+    Listen {
+        node: usize,
+        is_selective: bool,
     },
     /// So many new connections, which are like the step's client, take the step too. With `stalls`, they then stop.
     Crowd {

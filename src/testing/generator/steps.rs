@@ -58,6 +58,7 @@ impl World {
         let now = self.now();
         let losses = fate::check_all(&mut self.model, now);
         reports::check(self, &losses)?;
+        census::check_subscriptions(self)?;
         memory::check_idle(self)?;
         truth::check_redundancy(self)
     }
@@ -73,6 +74,10 @@ impl World {
                 for _ in 0..connections {
                     self.add_client(Profile::administrator(node), [Task::OpenChannels(channels)]);
                 }
+            }
+            Step::Listen { node, is_selective } => {
+                let profile = Profile { protocol: Protocol::Stomp, ..Profile::administrator(node) };
+                self.add_client(profile, [Task::Listen { is_selective }]);
             }
             Step::Stall { client } => self.stall(client),
             Step::StopReading { client } => {

@@ -136,7 +136,9 @@ impl Plan {
             Administer(Order { node, queue, .. }) | Preview(Order { node, queue, .. }) => {
                 self.check_node(*node).and(self.check_queue(*queue))
             }
-            LeakChannels { node, .. } | Fault { node, .. } | Forget { node, .. } => self.check_node(*node),
+            LeakChannels { node, .. } | Listen { node, .. } | Fault { node, .. } | Forget { node, .. } => {
+                self.check_node(*node)
+            }
             After(_)
             | Limit { .. }
             | Count

@@ -65,7 +65,8 @@ fn encode_header(message: &Message, key: &str) -> Vec<u8> {
     }
     .put(&mut header);
     let application_headers = Some(Map::from_content(&headers));
-    message::MessageProperties { application_headers, ..Default::default() }.put(&mut header);
+    let user_id = message.user_id.as_deref().map(str::as_bytes);
+    message::MessageProperties { application_headers, user_id, ..Default::default() }.put(&mut header);
     header
 }
 

@@ -74,6 +74,7 @@ fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8]
     BasicProperties {
         headers,
         delivery_mode,
+        user_id: message.user_id.as_deref().map(str::as_bytes),
         priority: (message.priority > 0).then_some(message.priority),
         expiration: expiration.as_deref().map(str::as_bytes),
         ..Default::default()
@@ -277,7 +278,7 @@ impl Codec for Amqp091 {
             Command::Close => {
                 encode_method(output, 0, &connection::Close { reply_code: 200, ..Default::default() })
             }
-            Command::ReadRetained => return false,
+            Command::ReadRetained | Command::Listen { .. } => return false,
             Command::Declare(queue) => declare(queue, output),
             Command::Count(queue) => {
                 let query = queue::Declare { queue, passive: true, ..Default::default() };

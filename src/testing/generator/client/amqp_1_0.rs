@@ -57,6 +57,9 @@ fn encode(message: &Message, body: &[u8]) -> Vec<u8> {
                 map.long(message.delay.cast_signed());
             });
         }
+        if let Some(user) = &message.user_id {
+            writer.composite(&spec::Properties { user_id: Some(user.as_bytes()), ..Default::default() });
+        }
         writer.descriptor(descriptor::APPLICATION_PROPERTIES);
         writer.map(|map| {
             if message.padding > 0 {

@@ -56,6 +56,9 @@ pub enum Task {
     Cancel,
     /// Settles the deliveries that it holds.
     Settle(Settling),
+    Listen {
+        is_selective: bool,
+    },
     ReadRetained,
     Close,
     Commit,

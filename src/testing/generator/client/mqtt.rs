@@ -53,6 +53,8 @@ const ATTEMPTS: u32 = 4;
 #[derive(Debug, Default)]
 pub struct SessionState {
     last_packet: u16,
+    /// The newest connection. An older one may still get answers to what this one has given up.
+    connection: usize,
     /// The connections since the last answer to a publish.
     attempts: u32,
     /// The numbers of its unfinished messages by their packet identifiers, each with the packet that it would repeat.
@@ -63,6 +65,7 @@ pub struct SessionState {
 
 pub struct Mqtt {
     profile: Profile,
+    connection: usize,
     id: String,
     /// Whether the broker must know its session.
     has_session: bool,
@@ -116,7 +119,9 @@ impl Mqtt {
             session.and_then(|it| it.queue.name.strip_prefix("mqtt-subscription-")?.strip_suffix("qos1"));
         let state = session.map(|it| Rc::clone(&it.client_state)).unwrap_or_default();
         {
-            let SessionState { last_packet, attempts, sent, received } = &mut *state.borrow_mut();
+            let SessionState { last_packet, connection: newest, attempts, sent, received } =
+                &mut *state.borrow_mut();
+            *newest = connection;
             // Repeating a publish with QoS 1 would only cause a permitted duplicate.
             sent.retain(|_, (_, packet)| !packet.is_empty() && !Bug::SentIdsForgotten.is_planted());
             // MQTT 3 refuses a publish by closing the connection, which repeating it would do again.
@@ -135,7 +140,7 @@ impl Mqtt {
             id.map_or_else(|| connection.to_string(), str::to_owned),
             session.is_some_and(|it| it.is_declared && !it.may_be_gone),
         );
-        Mqtt { profile, id, has_session, will, state }
+        Mqtt { profile, connection, id, has_session, will, state }
     }
 
     fn put_properties(&self, properties: &[u8], output: &mut Vec<u8>) {
@@ -244,7 +249,9 @@ impl Mqtt {
         events: &mut Vec<Event>,
     ) -> Option<()> {
         let (state, is_accepted) = (&mut *self.state.borrow_mut(), matches!(reason, 0 | NO_SUBSCRIBERS));
-        if first == PUBREL {
+        if state.connection != self.connection {
+            return Some(());
+        } else if first == PUBREL {
             state.received.remove(&id);
             output.extend(answer(PUBCOMP, id));
             return Some(());

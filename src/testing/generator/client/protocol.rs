@@ -57,7 +57,11 @@ pub enum Command<'a> {
     /// Does nothing, on the channel that publishes.
     RoundTrip,
     OpenChannels(u16),
-    /// Subscribes to all topics.
+    /// Subscribes to all topics, and ignores their messages.
+    Listen {
+        is_selective: bool,
+    },
+    /// Subscribes to all topics for their retained messages.
     ReadRetained,
     /// In MQTT, the end of the stream is the answer.
     Close,

@@ -288,19 +288,26 @@ impl Session {
                 model.connections[self.connection].leaked_channels += u64::from(count);
                 Vec::new()
             }
-            Task::Declare(_) | Task::Count(_) | Task::Get { .. } | Task::ReadRetained | Task::Close => {
-                Vec::new()
-            }
+            Task::Declare(_)
+            | Task::Count(_)
+            | Task::Get { .. }
+            | Task::Listen { .. }
+            | Task::ReadRetained
+            | Task::Close => Vec::new(),
         };
-        let command = command(&task, model, self.connection);
-        if self.codec.send(command, &mut self.socket.output) {
-            note(format_args!("connection {} asks {task:?}", self.connection));
-            if matches!(task, Task::Close) {
+        self.ask(Request { task, messages, is_forbidden, purge }, model);
+    }
+
+    /// Sends a request, unless the protocol has no such command.
+    fn ask(&mut self, request: Request, model: &mut Model) {
+        if self.codec.send(command(&request.task, model, self.connection), &mut self.socket.output) {
+            note(format_args!("connection {} asks {:?}", self.connection, request.task));
+            if matches!(request.task, Task::Close) {
                 let connection = &mut model.connections[self.connection];
                 connection.has_said_goodbye = true;
                 connection.consumers.iter_mut().for_each(|it| it.is_active = false);
             }
-            self.request = Some(Request { task, messages, is_forbidden, purge });
+            self.request = Some(request);
         }
     }
 
@@ -416,6 +423,7 @@ impl Session {
             | Task::Get { .. }
             | Task::Cancel
             | Task::Settle(_)
+            | Task::Listen { .. }
             | Task::ReadRetained
             | Task::OpenChannels(_) => {}
         }
@@ -448,6 +456,7 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
         Task::Commit => Command::Commit,
         Task::Rollback => Command::Rollback,
         Task::RoundTrip | Task::Publish(_) | Task::Poll { .. } | Task::Settle(_) => Command::RoundTrip,
+        Task::Listen { is_selective } => Command::Listen { is_selective },
         Task::ReadRetained => Command::ReadRetained,
         Task::Close => Command::Close,
         Task::OpenChannels(count) => Command::OpenChannels(count),

@@ -12,6 +12,8 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The header of a frame that is answered with [`Event::Done`].
 const ANSWERED: &str = "receipt:done\n";
+/// The subscription whose messages the client ignores.
+const LISTENER: &str = "listener";
 const IN_TRANSACTION: &str = "transaction:t\n";
 
 pub struct Stomp {
@@ -107,6 +109,7 @@ impl Codec for Stomp {
                         "{KEY_HEADER}:{key}\n{ID_HEADER}:{key}\npersistent:{persistent}\ncontent-length:{length}\n"
                     );
                 headers.extend(message.time_to_live.map(|time| format!("expiration:{time}\n")));
+                headers.extend(message.user_id.iter().map(|user| format!("user-id:{user}\n")));
                 if message.padding > 0 {
                     headers += &format!("{PADDING_HEADER}:{}\n", content::padding(message.padding));
                 }
@@ -146,6 +149,11 @@ impl Codec for Stomp {
                 headers.extend(is_selective.then(|| format!("selector:{SELECTOR}\n")));
                 write("SUBSCRIBE", &(destination(("", queue)) + &headers), &[], output);
             }
+            Command::Listen { is_selective } => {
+                let mut headers = format!("{}id:{LISTENER}\n{ANSWERED}", destination(("amq.topic", "#")));
+                headers.extend(is_selective.then(|| format!("selector:{SELECTOR}\n")));
+                write("SUBSCRIBE", &headers, &[], output);
+            }
             Command::Commit => self.end("COMMIT", output),
             Command::Rollback => self.end("ABORT", output),
             Command::RoundTrip => {
@@ -171,6 +179,7 @@ impl Codec for Stomp {
         let Some(length) = length.filter(|length| *length < rest.len()) else { return Ok(0) };
         match event(&head, &rest[..length]).filter(|_| rest[length] == 0) {
             Some(event) => events.push(event),
+            None if header(&head, "subscription") == Some(LISTENER) => {}
             None => return malformed(&head),
         }
         Ok(end + 2 + length + 1)

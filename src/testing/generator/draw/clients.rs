@@ -26,6 +26,7 @@ impl Drawer {
         } else {
             0
         };
+        let compares_keys = self.mix.focuses.contains(&Focus::Deduplication);
         let is_retained = is_mqtt && count <= 3_000 && self.random.one_in(4);
         // The exchanges for dead letters route only the keys that are known in advance.
         let is_spread = is_retained && self.dead_letter_queue(0).is_none() && self.random.one_in(2);
@@ -44,7 +45,8 @@ impl Drawer {
             is_spread,
             is_paced: false,
             time_to_live: self.pick(self.lives),
-            keys: if count > 1_000 { 0 } else { self.pick(&[0, 0, 3]) },
+            keys: if count > 1_000 { 0 } else { self.pick(&[0, if compares_keys { 3 } else { 0 }, 3]) },
+            is_forged: !is_mqtt && self.mix.focuses.contains(&Focus::Access) && self.random.one_in(6),
         }
     }
 
@@ -58,6 +60,8 @@ impl Drawer {
             (self.client(), self.pick(&[1, 5, 5, 30, 30, 300]), self.pick(&[8, 200, 5_000]));
         // A queue works through a backlog in steps, and a longer one leaves memory.
         let (count, size) = match self.random.below(if self.is_opening { 40 } else { 400 }) {
+            // Each publish with QoS 2 is a transaction, so a backlog would take too long.
+            _ if self.plan.clients[client].protocol == Protocol::Mqtt => (count, size),
             0 => (12_000, 2_000),
             1..4 => (2_500, 8),
             _ => (count, size),
@@ -74,7 +78,10 @@ impl Drawer {
     pub(super) fn post(&mut self) -> Step {
         let is_large = self.mix.focuses.contains(&Focus::Memory);
         let (client, size) = (self.client(), self.pick(&[8, 5_000, if is_large { 4 * MIB } else { 200 }]));
-        Step::Post { client, batch: Batch { is_retained: false, ..self.batch(client, 4, size) } }
+        Step::Post {
+            client,
+            batch: Batch { is_retained: false, is_forged: false, ..self.batch(client, 4, size) },
+        }
     }
 
     fn fill(&mut self, sizes: [u64; 3], bytes: u64) -> Step {
@@ -191,6 +198,10 @@ impl Drawer {
 
     pub(super) fn stall(&mut self) -> Step {
         Step::Stall { client: self.client() }
+    }
+
+    pub(super) fn listen(&mut self) -> Step {
+        Step::Listen { node: self.node(), is_selective: self.random.one_in(2) }
     }
 
     pub(super) fn stop_reading(&mut self) -> Step {

@@ -104,7 +104,9 @@ pub fn plan(seed: u64) -> Plan {
     focuses.truncate(pick(&mut random, &[0, 1, 1, 2, 2, 2, 3]));
     let chosen = focuses.clone();
     let has_any = |these: [Focus; 2]| these.iter().any(|it| focuses.contains(it));
-    if has_any([FullTarget, RetryLoop]) || (has_any([Access, LocalQueues]) && random.one_in(2)) {
+    if has_any([FullTarget, RetryLoop])
+        || ((has_any([Access, LocalQueues]) || focuses.contains(&Deduplication)) && random.one_in(2))
+    {
         focuses.push(DeadLetters);
     }
     let mut mix = Mix { focuses, chosen, settings: Vec::new() };

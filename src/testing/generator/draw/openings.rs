@@ -7,6 +7,9 @@ use crate::plan::{Action, Condition, Fault, Order, Protocol, Settling, Start, St
 
 impl Drawer {
     pub(super) fn open(&mut self) {
+        if self.plan.queues[0].pattern.is_some() && self.random.one_in(10) {
+            self.add(Self::listen);
+        }
         let focuses = self.mix.chosen.clone();
         let first = self.random.below(focuses.len().max(1) as u64) as usize;
         let count = if self.random.one_in(10) { 0 } else { self.pick(&[1, 1, 2]).min(focuses.len()) };
@@ -161,6 +164,7 @@ impl Drawer {
             }
             _ => {
                 self.doom_messages(true);
+                self.random.one_in(2).then(|| self.add(Self::publish));
                 self.add_any(&[Self::repair, Self::repair, Self::bridge]);
                 self.random.one_in(2).then(|| self.reject());
             }

@@ -29,6 +29,7 @@ pub struct Message {
     pub size: u64,
     pub padding: u64,
     pub priority: u8,
+    pub user_id: Option<String>,
     pub key: u64,
     pub is_persistent: bool,
     pub sent_at: u64,

@@ -111,6 +111,8 @@ impl Model {
             (self.messages.len(), self.connections[connection].profile);
         let status = if self.forbids_publish(user, &address) {
             Status::Void("its publisher had no permission")
+        } else if batch.is_forged {
+            Status::Void("it had the id of another user")
         } else if address == Address::MissingExchange {
             Status::Void("its exchange does not exist")
         } else {
@@ -137,6 +139,7 @@ impl Model {
             address,
             size: batch.size,
             padding: batch.padding,
+            user_id: batch.is_forged.then(|| format!("{}@example.com", user.name())),
             priority: if batch.has_priorities && protocol != Protocol::Mqtt {
                 (number % 10) as u8
             } else {

@@ -4,7 +4,7 @@
 use super::reasons::Reasons;
 use crate::client::Client;
 use crate::model::{Entry, Message, Model, Outcome, Status, TOLERANCE};
-use crate::plan::Role;
+use crate::plan::{Role, Step};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use serde_json::Value;
@@ -111,4 +111,24 @@ pub fn check(world: &mut World) -> Checked {
         }
         world.run_until(500, |_| false)?;
     }
+}
+
+/// The queue of a topic subscription keeps nothing for a subscriber that reads, not even what its selector refuses.
+pub fn check_subscriptions(world: &mut World) -> Checked {
+    let is_growing = |queue: &Value| {
+        queue["name"].as_str().is_some_and(|it| it.starts_with("stomp-subscription-"))
+            && queue["messages"].as_u64() > Some(0)
+    };
+    let end = world.now() + UPDATED_AFTER;
+    while world.plan.steps.iter().any(|it| matches!(it, Step::Listen { .. }))
+        && let listed = world.get::<Vec<Value>>(world.healthy_node(), "/api/queues?columns=name,messages")?
+        && let Some(queue) = listed.iter().find(|it| is_growing(it))
+    {
+        if world.now() > end {
+            record("census: the queue of a subscription keeps messages", queue);
+            break;
+        }
+        world.run_until(1_000, |_| false)?;
+    }
+    Ok(())
 }

@@ -36,7 +36,7 @@ fn describe(world: &World, node: usize, limit: u64) -> &'static str {
         "while a large message is delivered"
     } else if !is_opening && world.has_open_transaction() && large().next().is_some() {
         "by large messages in a transaction"
-    } else if is_opening || channels * CHANNEL_BYTES > limit / 3 * 2 {
+    } else if is_opening || channels * CHANNEL_BYTES > limit / 3 {
         "by leaked channels"
     } else if model.connections.iter().filter(|it| it.has_published).count() >= CROWD {
         "by many publishers"

@@ -255,7 +255,17 @@ impl<'a> Reasons<'a> {
                 && self.source.retries == 0
                 && self.feeder().is_none()
         };
-        let may_replace = |(later, twin, _): &(usize, &Message, &Entry)| *later > number || !is_ordered(twin);
+        // A retry skips the dead letters of a last-value queue, but nothing else that returns them does.
+        let may_return = self.source.was_moved
+            || self.feeder().is_some()
+            || self.model.has_retry_loop(self.queue)
+            || self.model.chain(self.queue).any(|it| self.model.queues[it].is_bridged);
+        let is_older = |earlier: usize, twin: &Message| {
+            let is_before =
+                twin.connection == message.connection || twin.is_confirmed_before(message.sent_at);
+            earlier < number && is_before && twin.delay + message.delay == 0 && !may_return
+        };
+        let may_replace = |(other, twin, _): &(usize, &Message, &Entry)| !is_older(*other, twin);
         // A worker may reuse the id of the job that it has just settled.
         let has_freed_id = |twin: usize, twin_entry: &Entry| {
             message.job == Some(twin)

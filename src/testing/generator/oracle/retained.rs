@@ -97,8 +97,9 @@ pub fn check_wills(world: &mut World) -> Checked {
             && found != Some(will)
         {
             if world.now() > end {
+                let cause = if world.model.has_wrong_clock { " after a wrong clock" } else { "" };
                 record(
-                    "will: a client has gone, and its status is not its will",
+                    format!("will: a client has gone, and its status is not its will{cause}"),
                     format_args!("{found:?}, not {will}"),
                 );
                 break;

@@ -27,6 +27,7 @@ pub fn may_be_short(model: &Model) -> bool {
 pub fn may_refuse(model: &Model, message: &Message) -> bool {
     let mut queues = message.entries.iter().map(|entry| &model.queues[entry.queue]);
     model.connections[message.connection].profile.user != User::Administrator
+        || message.user_id.is_some()
         || message.entries.iter().all(|entry| entry.excuse.is_some())
         || queues.any(|it| it.may_reject() || it.has("x-max-delayed") || it.may_have_gone() || it.is_changing)
         || may_be_short(model)

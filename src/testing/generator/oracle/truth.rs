@@ -109,7 +109,9 @@ fn probe(world: &mut World, node: usize) -> usize {
 /// Whether the client of a probe has its answers, and no refusal that the fault has caused.
 fn is_served(world: &World, client: usize) -> bool {
     let (model, client) = (&world.model, &world.clients[client]);
-    let is_fine = |it: &Message| it.status == Status::Confirmed || service::may_refuse(model, it);
+    let is_fine = |it: &Message| {
+        matches!(it.status, Status::Confirmed | Status::RETURNED) || service::may_refuse(model, it)
+    };
     let mut own = model.messages.iter().filter(|it| Some(it.connection) == client.connection());
     !client.is_waiting()
         && (client.connection().is_some() || service::may_be_short(model))

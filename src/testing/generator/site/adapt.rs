@@ -77,7 +77,7 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
             true
         }
         // A clean close counts as a failed delivery there, and a publish over HTTP has no confirm.
-        Step::Close { .. } | Step::Roam { .. } | Step::Post { .. } => false,
+        Step::Listen { .. } | Step::Close { .. } | Step::Roam { .. } | Step::Post { .. } => false,
         Step::Administer(Order { node, action, .. }) => {
             use Action::*;
             *node = 0;
