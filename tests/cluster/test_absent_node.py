@@ -359,17 +359,3 @@ def test_a_survivor_that_could_not_join_declares_the_queues_again(members):
     assert [(row[1], row[4]) for row in rows(c1.ctl("forget", "c2", "--lost", "--redeclare"))] == [("far", "true")]
     until(c1.is_ready, "c1 is ready")
     assert depth(c1.channel(), "far") == 0
-
-
-def test_a_pre_settled_message_that_no_queue_receives_ends_its_link(nodes):
-    from proton import Delivery, Link, Message
-
-    from protocols.amqp_1_0.peer import Peer
-
-    with Peer(nodes[0].port) as peer:
-        pre_settled, unsettled = peer.sender("far", link={"snd_settle_mode": Link.SND_SETTLED}), peer.sender("far")
-        take_down(nodes)
-        pre_settled.transfer(Message(body="lost"))
-        assert pre_settled.error() == "amqp:resource-limit-exceeded"
-        assert "'c3' is down" in pre_settled.link.remote_condition.description
-        assert unsettled.send("refused").remote_state == Delivery.REJECTED

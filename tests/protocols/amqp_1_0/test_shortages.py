@@ -1,4 +1,6 @@
-"""A pre-settled message that a broker refuses for its own shortage ends its link, because it has no outcome."""
+"""A pre-settled message that a broker refuses for a shortage or an outage ends its link, because it has no outcome."""
+
+import signal
 
 import pytest
 from proton import Delivery, Link, Message, symbol
@@ -6,6 +8,7 @@ from proton import Delivery, Link, Message, symbol
 from cluster.members import start, together
 from protocols.amqp_1_0.peer import Peer
 from support.delays import DELAY, HOUR
+from support.waiting import until
 
 
 @pytest.mark.parametrize("count", [1, 3], ids=["single", "cluster"])
@@ -24,3 +27,16 @@ def test_a_delayed_message_without_memory(members, count):
         assert presettled.error() == "amqp:resource-limit-exceeded"
         assert "memory for delayed messages" in presettled.link.remote_condition.description
         assert sender.send("not delayed").remote_state == Delivery.ACCEPTED
+
+
+def test_a_message_whose_only_queue_is_down(members):
+    nodes = members.started(3, replicate="none")
+    nodes[2].channel().queue_declare("far", durable=True)
+    with Peer(nodes[0].port) as peer:
+        presettled, sender = peer.sender("far", link={"snd_settle_mode": Link.SND_SETTLED}), peer.sender("far")
+        nodes[2].end(signal.SIGKILL)
+        until(lambda: nodes[0].states()["c3"] == "down", "c3 is declared down")
+        presettled.transfer(Message(body="lost"))
+        assert presettled.error() == "amqp:resource-limit-exceeded"
+        assert "'c3' is down" in presettled.link.remote_condition.description
+        assert sender.send("refused").remote_state == Delivery.REJECTED

@@ -47,6 +47,13 @@ pub fn advance_to(milliseconds: u64) {
     NOW.fetch_max(milliseconds * MILLISECOND, Relaxed);
 }
 
+/// Takes back the time that `work` uses by reading the clock. Only what ends with it may read the clock.
+pub fn without_time(work: impl FnOnce()) {
+    let before = NOW.load(Relaxed);
+    work();
+    NOW.store(before, Relaxed);
+}
+
 /// Sets how far the wall clock is ahead of the true time.
 pub fn set_clock_error(milliseconds: u64) {
     CLOCK_ERROR.store(milliseconds * MILLISECOND, Relaxed);

@@ -9,7 +9,7 @@ mod libc_calls;
 
 pub use allocator::Account;
 use allocator::Counting;
-pub use libc_calls::{advance_to, now, set_clock_error, simulate};
+pub use libc_calls::{advance_to, now, set_clock_error, simulate, without_time};
 
 #[global_allocator]
 pub static HEAP: Counting = Counting::new();

@@ -169,7 +169,9 @@ impl Node {
         let seed = self.random.below(u64::MAX);
         self.disks =
             self.disks.each_ref().map(|disk| if loses_writes { disk.crash(seed) } else { disk.killed() });
-        (self.process, self.has_broken_disk) = (None, false);
+        // The blocking thread races with the end of its runtime, so it reads the clock a varying number of times.
+        os::without_time(|| self.process = None);
+        self.has_broken_disk = false;
     }
 
     pub fn kill(&mut self) {
