@@ -42,7 +42,7 @@ impl Session {
         let is_settled = settling == Settling::Automatic || tag.is_empty();
         let outcome = match outcome(settling, number, is_flagged) {
             _ if is_settled => Outcome::Consumed,
-            _ if self.is_closed || model.connections[connection].has_said_goodbye => Outcome::Held,
+            _ if self.is_closed || model.connections[connection].is_closing => Outcome::Held,
             outcome => outcome,
         };
         note(format_args!(

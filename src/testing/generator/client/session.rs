@@ -107,16 +107,14 @@ impl Session {
     /// Judges the end of a connection that its client has not left.
     pub fn check_end(&self, model: &mut Model) {
         let connection = &mut model.connections[self.connection];
-        if let Some(will) =
-            connection.will.filter(|_| connection.has_said_goodbye && !connection.is_doubtful())
-        {
+        if let Some(will) = connection.will.filter(|_| connection.is_closing && !connection.is_doubtful()) {
             if self.profile.user == User::Administrator
                 && model.is_undisturbed()
                 && !service::may_be_short(model)
             {
                 model.messages[will].status = Status::Void("its client has disconnected normally");
             }
-        } else if self.request.is_none() && !connection.has_said_goodbye {
+        } else if self.request.is_none() && !connection.is_closing {
             service::check_end(model, self.connection);
         }
     }
@@ -131,7 +129,7 @@ impl Session {
             subscription.into_iter().chain(status).for_each(|task| tasks.push_front(task));
         }
         has_moved |= self.send(tasks, model);
-        let is_leaving = model.connections[self.connection].has_said_goodbye;
+        let is_leaving = model.connections[self.connection].is_closing;
         // AMQP 1.0 obliges a client to keep to the idle timeout of the broker.
         let has_heartbeats = self.profile.has_heartbeats || self.profile.protocol == Protocol::Amqp10;
         if has_heartbeats && self.is_open && !is_leaving && self.next_heartbeat <= os::now() {
@@ -304,7 +302,7 @@ impl Session {
             note(format_args!("connection {} asks {:?}", self.connection, request.task));
             if matches!(request.task, Task::Close) {
                 let connection = &mut model.connections[self.connection];
-                connection.has_said_goodbye = true;
+                connection.is_closing = true;
                 connection.consumers.iter_mut().for_each(|it| it.is_active = false);
             }
             self.request = Some(request);

@@ -11,8 +11,8 @@ pub struct Connection {
     pub has_opened: bool,
     pub has_ended: bool,
     /// Whether its client has begun to end it as the protocol says.
-    pub has_said_goodbye: bool,
-    /// Whether it ends for a reason that is no failure of its deliveries.
+    pub is_closing: bool,
+    /// Whether its end does not count as a failure of its deliveries.
     pub is_spared: bool,
     pub has_published: bool,
     pub is_blocked: bool,
@@ -59,7 +59,7 @@ impl Connection {
             doubted_at: is_doubtful.then(os::now),
             has_opened: false,
             has_ended: false,
-            has_said_goodbye: false,
+            is_closing: false,
             is_spared: false,
             has_published: false,
             is_blocked: false,

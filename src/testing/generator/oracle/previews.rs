@@ -7,7 +7,7 @@ use crate::os;
 use crate::plan::{Action, Order, Settling};
 use crate::report::{reach, record};
 
-/// The dead letters that wait in a queue, because their target is full and nobody reads it.
+/// The dead letters that wait in a queue, because their target is full and has no consumer.
 fn waiting_dead_letters(chain: &[Reasons<'_>], dead: u64) -> u64 {
     let [source, target, ..] = chain else { return 0 };
     let (model, state) = (source.model, target.state);

@@ -84,9 +84,7 @@ pub fn check_wills(world: &mut World) -> Checked {
     for session in 0..world.model.queues.len() {
         // A later connection cancels a will that has not been published yet.
         let last = world.model.connections.iter().rfind(|it| it.profile.session == Some(session));
-        let Some(&Connection {
-            will: Some(will), has_opened: true, has_said_goodbye: false, profile, ..
-        }) = last
+        let Some(&Connection { will: Some(will), has_opened: true, is_closing: false, profile, .. }) = last
         else {
             continue;
         };
