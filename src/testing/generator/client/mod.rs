@@ -1,7 +1,7 @@
 //! A client, which works through its tasks and tells the model what it does and sees.
 //!
 //! - `protocol`: commands and events. `amqp_0_9_1`, `amqp_0_10`, `amqp_1_0`, `mqtt` and `stomp` turn them into bytes.
-//! - `session`: the state of one connection. `deliveries`: what it does with them.
+//! - `session`: the state of one connection. `requests`, `publishing` and `deliveries`: what it does.
 //! - `socket`: its bytes.
 
 mod amqp_0_10;
@@ -10,13 +10,15 @@ mod amqp_1_0;
 mod deliveries;
 mod mqtt;
 mod protocol;
+mod publishing;
+mod requests;
 mod session;
 mod socket;
 mod stomp;
 
 pub use mqtt::SessionState;
 pub use protocol::{ID_HEADER, PADDING_HEADER, Properties};
-pub use session::next_address;
+pub use publishing::next_address;
 pub use socket::Socket;
 
 use crate::model::Model;

@@ -5,29 +5,20 @@ use super::amqp_0_10::Amqp010;
 use super::amqp_1_0::Amqp10;
 use super::mqtt::Mqtt;
 use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
+use super::requests::Request;
 use super::stomp::Stomp;
 use super::{Socket, Task};
 use crate::bug::Bug;
-use crate::model::{Address, Consumer, Job, Model, Reader, Status, status_topic};
+use crate::model::{Address, Consumer, Job, Model, Status, status_topic};
 use crate::oracle::order::Order;
 use crate::oracle::{access, content, fate, service};
 use crate::os;
-use crate::plan::{Batch, Profile, Protocol, Publishing, Settling, User};
-use crate::report::{Checked, note, reach, violation};
+use crate::plan::{Batch, Profile, Protocol, User};
+use crate::report::{Checked, note};
 use std::collections::VecDeque;
 
 /// The client encodes further messages while it has fewer bytes to write.
 const OUTPUT_BYTES: usize = 64 << 10;
-struct Request {
-    task: Task,
-    /// The messages whose fate the answer decides.
-    messages: Vec<usize>,
-    /// Whether the user lacked the permission when the request was sent.
-    is_forbidden: bool,
-    /// The position of a purge among the removals of its queue.
-    purge: Option<usize>,
-}
-
 pub struct Session {
     pub connection: usize,
     pub count: Option<u32>,
@@ -37,12 +28,12 @@ pub struct Session {
     pub(super) codec: Box<dyn Codec>,
     is_open: bool,
     pub(super) is_closed: bool,
-    request: Option<Request>,
-    unconfirmed: usize,
+    pub(super) request: Option<Request>,
+    pub(super) unconfirmed: usize,
     /// The messages without confirms since the last round trip.
-    unanswered: Vec<usize>,
+    pub(super) unanswered: Vec<usize>,
     next_heartbeat: u64,
-    last_publish: u64,
+    pub(super) last_publish: u64,
     pub(super) order: Order,
     /// The deliveries that wait for its worker, with their tags.
     pub(super) jobs: VecDeque<(Job, String)>,
@@ -198,145 +189,6 @@ impl Session {
         Ok(has_read)
     }
 
-    fn can_begin(&mut self, task: &Task, model: &Model) -> bool {
-        let Task::Publish(batch) = task else { return true };
-        if batch.is_paced && self.last_publish == os::now() {
-            return false;
-        }
-        next_address(batch, model)
-            .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
-    }
-
-    fn has_selectors(&self) -> bool {
-        matches!(self.profile.protocol, Protocol::Amqp091 | Protocol::Stomp)
-    }
-
-    /// Whether the broker must refuse a task.
-    fn is_forbidden(&self, task: &Task, model: &Model) -> bool {
-        let queue = match *task {
-            Task::Consume { queue, is_selective: true, .. }
-                if self.has_selectors() && model.queues[queue].has("x-fair-key") =>
-            {
-                return true;
-            }
-            Task::Consume { queue, .. }
-            | Task::Read { queue, .. }
-            | Task::Poll { queue, .. }
-            | Task::Purge(queue) => queue,
-            Task::Get { consumer } => model.connections[self.connection].consumers[consumer].queue,
-            _ => return false,
-        };
-        model.forbids_taking(self.profile.user, queue)
-    }
-
-    pub(super) fn begin(&mut self, task: Task, tasks: &mut VecDeque<Task>, model: &mut Model) {
-        let (is_forbidden, mut purge) = (self.is_forbidden(&task, model), None);
-        let consumer =
-            |queue, settling, reader| Consumer { is_forbidden, ..Consumer::new(queue, settling, reader) };
-        let consumers = &mut model.connections[self.connection].consumers;
-        let messages = match task {
-            Task::Publish(batch) => return self.publish(batch, tasks, model),
-            Task::Commit | Task::Rollback if self.profile.publishing != Publishing::Transactions => return,
-            Task::Commit | Task::Rollback => {
-                let messages = std::mem::take(&mut model.connections[self.connection].uncommitted);
-                model.commits.extend(matches!(task, Task::Commit).then(|| messages.clone()));
-                messages
-            }
-            Task::RoundTrip => std::mem::take(&mut self.unanswered),
-            Task::Purge(queue) => {
-                purge = (!is_forbidden).then(|| model.begin_purge(queue, None, os::now()));
-                model.ready(queue)
-            }
-            // An MQTT client already has its only consumer, which can only acknowledge.
-            Task::Consume { settling, .. } if self.profile.protocol == Protocol::Mqtt => {
-                return consumers
-                    .iter_mut()
-                    .filter(|_| settling == Settling::Never)
-                    .for_each(|it| it.settling = settling);
-            }
-            Task::Consume { queue, settling, is_selective, .. } => {
-                consumers.push(Consumer {
-                    is_selective: is_selective && self.has_selectors(),
-                    ..consumer(queue, settling, None)
-                });
-                Vec::new()
-            }
-            Task::Poll { queue, count, settling } => {
-                (0..count).for_each(|_| tasks.push_front(Task::Get { consumer: consumers.len() }));
-                return consumers.push(consumer(queue, settling, None));
-            }
-            Task::Cancel => {
-                let newest = consumers.last_mut().filter(|it| it.is_active);
-                let Some(newest) = newest.filter(|_| self.profile.protocol == Protocol::Amqp091) else {
-                    return;
-                };
-                newest.is_active = false;
-                Vec::new()
-            }
-            Task::Read { queue, start, settling } => {
-                consumers.push(consumer(
-                    queue,
-                    settling,
-                    Some(Reader { start, next: None, count: 0, is_held: false }),
-                ));
-                Vec::new()
-            }
-            Task::Settle(settling) => return self.settle_held(settling, model),
-            Task::OpenChannels(count) => {
-                model.connections[self.connection].leaked_channels += u64::from(count);
-                Vec::new()
-            }
-            Task::Declare(_)
-            | Task::Count(_)
-            | Task::Get { .. }
-            | Task::Listen { .. }
-            | Task::ReadRetained
-            | Task::Close => Vec::new(),
-        };
-        self.ask(Request { task, messages, is_forbidden, purge }, model);
-    }
-
-    /// Sends a request, unless the protocol has no such command.
-    fn ask(&mut self, request: Request, model: &mut Model) {
-        if self.codec.send(command(&request.task, model, self.connection), &mut self.socket.output) {
-            note(format_args!("connection {} asks {:?}", self.connection, request.task));
-            if matches!(request.task, Task::Close) {
-                let connection = &mut model.connections[self.connection];
-                connection.is_closing = true;
-                connection.consumers.iter_mut().for_each(|it| it.is_active = false);
-            }
-            self.request = Some(request);
-        }
-    }
-
-    /// Sends the next message of a batch, and puts the rest back.
-    fn publish(&mut self, mut batch: Batch, tasks: &mut VecDeque<Task>, model: &mut Model) {
-        if batch.count == 0 {
-            if !self.unanswered.is_empty() {
-                tasks.push_front(Task::RoundTrip);
-            }
-            return;
-        }
-        let address = next_address(&batch, model);
-        (batch.count, self.last_publish) = (batch.count - 1, os::now());
-        if let Some(address) = address {
-            let number = model.publish(self.connection, &batch, address, os::now());
-            self.send_message(number, model);
-        }
-        tasks.push_front(Task::Publish(batch));
-    }
-
-    pub(super) fn send_message(&mut self, number: usize, model: &mut Model) {
-        let message = &model.messages[number];
-        let (route, body) = (model.route(&message.address), &content::body(number, message.size));
-        self.codec.send(Command::Publish { number, message, route, body }, &mut self.socket.output);
-        match self.profile.publishing {
-            Publishing::Plain => self.unanswered.push(number),
-            Publishing::Confirms | Publishing::ExactlyOnce => self.unconfirmed += 1,
-            Publishing::Transactions => model.connections[self.connection].uncommitted.push(number),
-        }
-    }
-
     fn on_event(&mut self, event: Event, model: &mut Model) -> Checked {
         if !matches!(event, Event::Delivered { .. } | Event::Returned(_) | Event::Retained(_)) {
             note(format_args!("connection {} hears {event:?}", self.connection));
@@ -344,21 +196,7 @@ impl Session {
         match event {
             Event::Opened => (self.is_open, model.connections[self.connection].has_opened) = (true, true),
             Event::Done(count) => return self.on_answer(count, model),
-            Event::Confirmed { numbers, is_accepted } => {
-                // An MQTT client also finishes the publishes of its earlier connections.
-                self.unconfirmed -=
-                    numbers.iter().filter(|it| model.messages[**it].connection == self.connection).count();
-                reach(format!("confirm: {is_accepted}"));
-                numbers
-                    .first()
-                    .filter(|_| !is_accepted)
-                    .into_iter()
-                    .for_each(|it| service::check_nack(model, *it));
-                for number in numbers {
-                    let status = if is_accepted { Status::Confirmed } else { after_nack(model, number) };
-                    model.set_status(&[number], status);
-                }
-            }
+            Event::Confirmed { numbers, is_accepted } => self.on_confirm(numbers, is_accepted, model),
             Event::Returned(body) => {
                 let number = content::identify(model, &body)?;
                 note(format_args!("connection {} gets message {number} back", self.connection));
@@ -385,80 +223,6 @@ impl Session {
         }
         Ok(())
     }
-
-    fn on_answer(&mut self, count: u32, model: &mut Model) -> Checked {
-        let Some(Request { task, messages, is_forbidden, purge }) = self.request.take() else {
-            return violation(
-                "content: an answer to no request",
-                format_args!("connection {}", self.connection),
-            );
-        };
-        access::check_success(&task, is_forbidden)?;
-        match task {
-            Task::Declare(queue) => model.queues[queue].is_declared = true,
-            Task::Count(_) => self.count = Some(count),
-            Task::Purge(queue) => {
-                purge.into_iter().for_each(|it| model.end_purge((queue, it), os::now(), &messages))
-            }
-            Task::Close => {
-                model.connections[self.connection].spare();
-                self.is_closed = true;
-            }
-            Task::Consume { .. } | Task::Read { .. } => {
-                model.connections[self.connection]
-                    .consumers
-                    .last_mut()
-                    .into_iter()
-                    .for_each(|it| it.is_active = true);
-            }
-            Task::Commit => model.set_status(&messages, Status::Confirmed),
-            Task::Rollback => model.set_status(&messages, Status::Void("it was rolled back")),
-            // AMQP 1.0 still answers after it has ended the link of a refused message.
-            Task::RoundTrip if self.is_closed => {}
-            Task::RoundTrip => model.set_status(&messages, Status::Unopposed),
-            Task::Publish(_)
-            | Task::Poll { .. }
-            | Task::Get { .. }
-            | Task::Cancel
-            | Task::Settle(_)
-            | Task::Listen { .. }
-            | Task::ReadRetained
-            | Task::OpenChannels(_) => {}
-        }
-        Ok(())
-    }
-}
-
-/// The command for a task. A new consumer is the last one of the connection.
-fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> {
-    let name = |queue: usize| &*model.queues[queue].queue.name;
-    let consumer = model.connections[connection].consumers.len().saturating_sub(1);
-    match *task {
-        Task::Declare(queue) => Command::Declare(&model.queues[queue].queue),
-        Task::Count(queue) => Command::Count(name(queue)),
-        Task::Purge(queue) => Command::Purge(name(queue)),
-        Task::Consume { queue, prefetch, settling, is_selective } => Command::Consume {
-            consumer,
-            queue: name(queue),
-            prefetch,
-            acknowledges: settling != Settling::Automatic,
-            is_worker: settling.is_worker(),
-            is_selective,
-        },
-        Task::Get { consumer } => {
-            let Consumer { queue, settling, .. } = model.connections[connection].consumers[consumer];
-            Command::Get { consumer, queue: name(queue), acknowledges: settling != Settling::Automatic }
-        }
-        Task::Cancel => Command::Cancel(consumer),
-        Task::Read { queue, start, .. } => Command::Read { consumer, queue: name(queue), start },
-        Task::Commit => Command::Commit,
-        Task::Rollback => Command::Rollback,
-        Task::RoundTrip | Task::Publish(_) | Task::Poll { .. } | Task::Settle(_) => Command::RoundTrip,
-        Task::Listen { is_selective } => Command::Listen { is_selective },
-        Task::ReadRetained => Command::ReadRetained,
-        Task::Close => Command::Close,
-        Task::OpenChannels(count) => Command::OpenChannels(count),
-    }
 }
 
 /// The retained message with which a client says that it is connected, or its will that it has gone.
@@ -467,31 +231,4 @@ fn status(profile: Profile) -> Option<(Batch, Address)> {
     let batch =
         Batch { topic: Some(topic.clone()), count: 1, size: 8, is_retained: true, ..Batch::default() };
     Some((batch, Address::Topic(topic)))
-}
-
-/// Where the next message of a batch goes. One for a queue whose declaration was refused is skipped.
-pub fn next_address(batch: &Batch, model: &Model) -> Option<Address> {
-    let left = batch.count.checked_sub(1)? as usize;
-    match batch.topic.clone() {
-        Some(key) if batch.is_spread => Some(Address::Topic(format!("{key}.{left}"))),
-        Some(key) if batch.is_held => Some(Address::Delayed(key)),
-        Some(key) => Some(Address::Topic(key)),
-        None => Some(batch.queues[left % batch.queues.len()])
-            .filter(|it| model.queues[*it].is_declared)
-            .map(Address::Queue),
-    }
-}
-
-/// A nacked message may be in its other queues, in a queue of another node, or among the dead letters.
-fn after_nack(model: &Model, number: usize) -> Status {
-    match &model.messages[number].entries[..] {
-        [entry]
-            if !model.is_cluster
-                && !model.messages[number].is_retained
-                && !model.queues[entry.queue].dead_letters_refusals() =>
-        {
-            Status::NACKED
-        }
-        _ => Status::Unknown,
-    }
 }

@@ -15,6 +15,7 @@ mod topology;
 use crate::plan::Plan;
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::settings::Setting;
+use strum::VariantArray;
 
 fn pick<T: Clone>(random: &mut Random, items: &[T]) -> T {
     items[random.below(items.len() as u64) as usize].clone()
@@ -33,7 +34,7 @@ fn subset<T: Clone>(random: &mut Random, items: &[T]) -> Vec<T> {
 }
 
 /// An area whose settings, clients and steps a plan uses together. Independent choices would hardly ever meet.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, VariantArray)]
 enum Focus {
     Access,
     Administration,
@@ -52,28 +53,6 @@ enum Focus {
     /// The queue for dead letters returns them after its time to live.
     RetryLoop,
     Streams,
-}
-
-impl Focus {
-    const ALL: [Focus; 14] = {
-        use Focus::*;
-        [
-            Access,
-            Administration,
-            DeadLetters,
-            Deduplication,
-            Delays,
-            Disk,
-            Failover,
-            FullTarget,
-            Holding,
-            LocalQueues,
-            Memory,
-            Mqtt,
-            RetryLoop,
-            Streams,
-        ]
-    };
 }
 
 /// What the parts of a plan are drawn from.
@@ -95,7 +74,7 @@ impl Mix {
 pub fn plan(seed: u64) -> Plan {
     use Focus::*;
     let mut random = Random::new(seed);
-    let mut all = [&Focus::ALL[..], &[Administration, Mqtt]].concat();
+    let mut all = [Focus::VARIANTS, &[Administration, Mqtt]].concat();
     // A plan without a cluster and without a shortage takes a seventh of the time.
     let is_light = random.one_in(3);
     all.retain(|it| !is_light || !matches!(it, Disk | Failover | LocalQueues | Memory));

@@ -3,6 +3,7 @@
 use super::{Focus, Mix, pick, position, subset};
 use crate::plan::{MIB, Plan, Publishing, Queue, Role, Settling, Step};
 use fairlead_journal::backend::simulated::Random;
+use strum::VariantArray;
 
 const DAY: u64 = 86_400_000;
 /// The bytes that a plan may publish, as a multiple of its volume.
@@ -74,7 +75,7 @@ fn enabled_kinds(random: &mut Random, plan: &Plan, mix: &Mix) -> Vec<Kind> {
     let rare: [Kind; 7] = [D::work, D::work, D::poll, D::cancel, D::close, D::roam, D::watch];
     kinds.extend(subset(random, &common));
     kinds.extend(rare.into_iter().filter(|_| random.one_in(8)));
-    for focus in Focus::ALL {
+    for &focus in Focus::VARIANTS {
         let (one_in, more) = kinds_of(focus, plan.nodes > 1);
         if !more.is_empty() && mix.has(focus, one_in, random) {
             kinds.extend([(); 3].map(|()| pick(random, more)));
