@@ -39,8 +39,8 @@ origins! {
 /// The properties of a protocol that the engine has to know.
 #[derive(Clone, Copy, Debug)]
 pub struct ProtocolTraits {
-    /// Whether a refused publish ends the client's session for good.
-    pub nack_ends_session: bool,
+    /// Whether its clients repeat an unconfirmed publish after a lost connection, but give up after a refusal.
+    pub resends_after_reconnect: bool,
     /// Whether confirms wait while a queue is above its flow threshold.
     pub flow_delays_confirms: bool,
     /// Whether credit is a delivery count, which the adapter can also take from publishers.
@@ -61,19 +61,19 @@ impl Origin {
     pub const fn traits(self) -> ProtocolTraits {
         match self {
             Origin::Amqp091 => ProtocolTraits {
-                nack_ends_session: false,
+                resends_after_reconnect: false,
                 flow_delays_confirms: false,
                 has_absolute_credit: false,
                 has_own_size: false,
             },
             Origin::Amqp010 => ProtocolTraits {
-                nack_ends_session: true,
+                resends_after_reconnect: true,
                 flow_delays_confirms: true,
                 has_absolute_credit: false,
                 has_own_size: true,
             },
             Origin::Amqp100 => ProtocolTraits {
-                nack_ends_session: false,
+                resends_after_reconnect: false,
                 flow_delays_confirms: true,
                 has_absolute_credit: true,
                 has_own_size: false,

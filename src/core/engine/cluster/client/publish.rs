@@ -130,9 +130,8 @@ impl Publishing {
             // They may have missed a queue that this node does not know.
             let routed = (0..).zip(batch.publishes).filter(|(_, it)| !(it.independent && it.transacted));
             lists.refused.extend(routed.map(|(index, _): (u32, _)| index));
-            // After a lost connection, such a client resends instead of giving up.
             if matches!(batch.caller.role(), Role::Client)
-                && batch.publishes.iter().any(|it| it.message.origin.traits().nack_ends_session)
+                && batch.publishes.iter().any(|it| it.message.origin.traits().resends_after_reconnect)
             {
                 self.handle.disconnect(&Unavailable::Majority.into());
             }
