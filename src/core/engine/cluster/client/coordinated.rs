@@ -177,8 +177,8 @@ impl Client {
         }
     }
 
-    /// The branch that a request prepares or commits in one phase, if it is on this node and has work
-    /// elsewhere.
+    /// The branch of this node that a request prepares, so that every node can complete it. A commit in one phase needs
+    /// a group only if the branch has work elsewhere.
     pub(super) fn branch_to_coordinate(
         &self,
         connection: &Connection,
@@ -186,7 +186,10 @@ impl Client {
     ) -> Option<Arc<BranchCell>> {
         let (
             caller,
-            Request::Branch { xid, step: BranchStep::Prepare | BranchStep::Commit { one_phase: true } },
+            Request::Branch {
+                xid,
+                step: step @ (BranchStep::Prepare | BranchStep::Commit { one_phase: true }),
+            },
         ) = (connection.caller(), &asked.request)
         else {
             return None;
@@ -199,7 +202,8 @@ impl Client {
             .filter(|it| self.cluster.groups.exist() && caller.asker().may_use(it.owner.as_ref()))?;
         let (publishes, has_remote_parts) = branch.peek_work();
         let publishes: Vec<_> = publishes.iter().map(|publish| publish.as_publish(asked.session)).collect();
-        (has_remote_parts
+        (matches!(step, BranchStep::Prepare)
+            || has_remote_parts
             || self
                 .reached_by(caller, &publishes)
                 .is_ok_and(|reach| reach.places.iter().any(Option::is_some)))
