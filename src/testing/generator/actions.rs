@@ -3,12 +3,15 @@
 use crate::draw::settings::{DEAD_LETTER_KEY, dead_letter_exchange};
 use crate::model::{Answer, Preview, status_topic};
 use crate::oracle::{access, previews};
-use crate::plan::{Action, Condition, Order, Plan, Queue, Settings, Step, User};
+use crate::plan::{Action, Condition, DELAYED_EXCHANGE, Order, Plan, Queue, Role, Settings, Step, User};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+
+/// The beginning of the names of the copies of a queue.
+pub const COPY: &str = "copy.";
 
 /// The last dry run, which a later step carries out.
 pub struct Previewed {
@@ -17,7 +20,7 @@ pub struct Previewed {
     preview: Preview,
 }
 
-fn escape(name: &str) -> String {
+pub fn escape(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 
@@ -28,7 +31,7 @@ fn losses(response: &Value) -> Option<u64> {
 
 fn policy(queue: &Queue, settings: &Settings) -> Value {
     let keys = settings.iter().map(|(name, value)| (name.trim_start_matches("x-").to_owned(), value.clone()));
-    let pattern: String = queue.name.bytes().map(|byte| format!("\\x{byte:02x}")).collect();
+    let pattern: String = queue.name.chars().map(|it| format!("\\x{{{:x}}}", u32::from(it))).collect();
     json!({"pattern": format!("^{pattern}$"), "apply-to": "queues", "definition": Value::from_iter(keys)})
 }
 
@@ -42,8 +45,10 @@ fn routing_keys(plan: &Plan, queue: usize) -> BTreeSet<String> {
     let has_name = plan.nodes > 1 || plan.queues.iter().any(|it| it.is_retry_queue);
     let keys = used.chain([DEAD_LETTER_KEY].into_iter().chain(has_name.then_some(name)).map(str::to_owned));
     // A bridge publishes with the name of its target.
-    let has_bridges =
-        plan.steps.iter().any(|it| matches!(it, Step::Administer(Order { action: Action::Bridge, .. })));
+    let has_bridges = plan
+        .steps
+        .iter()
+        .any(|it| matches!(it, Step::Administer(Order { action: Action::Bridge | Action::Park, .. })));
     let keys = keys.chain(plan.queues.iter().filter(|_| has_bridges).map(|it| it.name.clone()));
     keys.chain(plan.clients.iter().filter(|it| it.has_will).filter_map(|it| it.session).map(status_topic))
         .collect()
@@ -62,24 +67,54 @@ impl World {
             let keys = routing_keys(&self.plan, self.model.source(source));
             ("direct", keys.iter().map(|key| json!({"routing_key": key})).collect())
         };
-        let bind = format!("POST /api/bindings/%2F/e/{exchange}/q/{}", escape(name));
+        let name = name.clone();
         self.demand(
             0,
             &format!("PUT /api/exchanges/%2F/{exchange}"),
             &json!({"type": kind, "durable": true}).to_string(),
         )?;
-        bindings.iter().try_for_each(|body| self.demand(0, &bind, &body.to_string()).map(drop))
+        self.bind(&exchange, &name, &bindings)?;
+        self.declare_copies(target, &exchange, &bindings)
+    }
+
+    fn bind(&mut self, exchange: &str, queue: &str, bindings: &[Value]) -> Checked {
+        let request = format!("POST /api/bindings/%2F/e/{exchange}/q/{}", escape(queue));
+        bindings.iter().try_for_each(|body| self.demand(0, &request, &body.to_string()).map(drop))
+    }
+
+    /// Declares the copies of a queue, unless they exist.
+    pub fn declare_copies(&mut self, queue: usize, exchange: &str, bindings: &[Value]) -> Checked {
+        for copy in (0..self.plan.queues[queue].copies)
+            .filter(|_| self.model.queues[queue].deleted_at.is_none())
+            .collect::<Vec<_>>()
+        {
+            let name = format!("{COPY}{queue}.{copy}");
+            self.demand(0, &format!("PUT /api/queues/%2F/{name}"), r#"{"durable": true}"#)?;
+            self.bind(exchange, &name, bindings)?;
+        }
+        Ok(())
     }
 
     /// The definition of the bridge from a queue.
     fn bridge(&self, queue: usize) -> Value {
+        let Queue { name, role, pattern, .. } = &self.plan.queues[queue];
+        if *role == Role::Copies {
+            return json!({"from": {"exchange": "amq.topic", "keys": [pattern]}, "to": {"queue": name}});
+        }
         let source = self.model.source(queue);
         let (target, when) = match self.model.dead_letter_queue(source) {
             Some(target) if source == queue => (target, "always"),
             _ => (source, "once"),
         };
         let [from, to] = [queue, target].map(|it| json!({"queue": self.plan.queues[it].name}));
-        json!({"from": from, "to": to, "when": when})
+        let mut bridge = json!({"from": from, "to": to, "when": when});
+        if when == "always" {
+            self.plan.queues[queue]
+                .bridge_options
+                .iter()
+                .for_each(|(name, value)| bridge[name] = value.clone());
+        }
+        bridge
     }
 
     /// The method with the path, and the body.
@@ -93,6 +128,8 @@ impl World {
         let on_bridge = |method, rest| format!("{method} /api/bridges/%2F/{number}{rest}");
         let get =
             |mode| (on_queue("POST", "/get"), json!({"count": 10, "ackmode": mode, "encoding": "base64"}));
+        let move_to =
+            |it: usize| (on_queue("POST", "/move"), json!({"destination": self.plan.queues[it].name}));
         let binding = format!("/api/bindings/%2F/e/amq.topic/q/{name}");
         match action {
             Action::SetPolicy { is_operator, settings } => {
@@ -106,6 +143,7 @@ impl World {
             Action::DeleteExchange => {
                 (format!("DELETE /api/exchanges/%2F/{}", dead_letter_exchange(*number)), none)
             }
+            Action::DeleteDelayedExchange => (format!("DELETE /api/exchanges/%2F/{DELAYED_EXCHANGE}"), none),
             Action::DeletePolicy { is_operator } => (on_policy("DELETE", *is_operator), none),
             Action::Update(arguments) => (on_queue("PATCH", ""), json!({"arguments": arguments})),
             Action::Purge => (on_queue("DELETE", "/contents"), none),
@@ -124,10 +162,8 @@ impl World {
             Action::Pause => (on_queue("PUT", "/pause"), none),
             Action::Resume => (on_queue("PUT", "/resume"), none),
             Action::Retry => (on_queue("POST", "/retry"), json!({})),
-            Action::Move => {
-                let destination = &self.plan.queues[self.model.source(*number)].name;
-                (on_queue("POST", "/move"), json!({"destination": destination}))
-            }
+            Action::Move => move_to(self.model.source(*number)),
+            Action::Park => move_to(self.model.dead_letter_queue(*number).unwrap_or(*number)),
             Action::Discard => (on_queue("POST", "/discard"), json!({"count": 10})),
             Action::Deliver => (on_queue("POST", "/deliver"), json!({})),
             Action::DiscardKey => (on_queue("POST", "/discard"), json!({"selector": "key = '0'"})),
@@ -195,6 +231,7 @@ impl World {
             record("truth: a change does not report its effects", format_args!("{order:?}"));
         }
         self.model.end_change(change, answer, losses);
+        self.model.has_unknown_change |= answer == Answer::Unknown;
         Ok(answer)
     }
 

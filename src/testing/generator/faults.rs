@@ -1,6 +1,7 @@
 //! Begins and ends the faults of a plan, and tells the model what they allow.
 
-use crate::oracle::{fate, truth};
+use crate::model::TOLERANCE;
+use crate::oracle::{definitions, fate, service, truth};
 use crate::plan::{Fault, Queue, User};
 use crate::report::{Checked, note, reach, violation};
 use crate::site::Files;
@@ -31,12 +32,21 @@ impl World {
         self.heal()?;
         self.fault = Some((node, fault));
         self.model.begin_fault();
+        self.model.has_stopped_groups |= matches!(
+            fault,
+            Fault::Outage | Fault::LostMajority | Fault::WrongMtu | Fault::CutLink(SHORT_PAUSE..)
+        );
         let is_lost = matches!(fault, Fault::Kill | Fault::PowerCut | Fault::FailingMachine);
         if matches!(fault, Fault::Restart | Fault::Drain) || (is_lost && self.model.is_cluster) {
             self.model.spare_node(node);
         }
-        if !matches!(fault, Fault::Pause(..SHORT_PAUSE) | Fault::CutLink(..SHORT_PAUSE) | Fault::BrokenLinks)
-        {
+        if !matches!(
+            fault,
+            Fault::Pause(..SHORT_PAUSE)
+                | Fault::CutLink(..SHORT_PAUSE)
+                | Fault::BrokenLinks
+                | Fault::Rebalance
+        ) {
             self.model.doubt_node(node);
         }
         match fault {
@@ -58,7 +68,7 @@ impl World {
                 if !self.run_until(STOP_TIMEOUT, |world| !world.site.is_running(node))? {
                     return violation("progress: a broker does not stop", node);
                 }
-                self.lose_process(node);
+                self.lose_process(node, u64::MAX);
             }
             Fault::Pause(time) | Fault::CutLink(time) => {
                 self.model.pause_consumers(node);
@@ -69,6 +79,7 @@ impl World {
                 self.run_until(time, |_| false)?;
             }
             Fault::Drain => self.command_node("drain", node)?,
+            Fault::Rebalance => _ = self.demand(node, "POST /api/rebalance/queues", "{}")?,
             _ => {
                 self.model.has_wrong_clock |= matches!(fault, Fault::ClockAhead(_));
                 self.site.begin(node, fault);
@@ -83,6 +94,7 @@ impl World {
                     | Fault::Outage
                     | Fault::LostMajority
                     | Fault::BrokenLinks
+                    | Fault::Rebalance
             )
         {
             Ok(())
@@ -142,11 +154,16 @@ impl World {
 
     fn crash(&mut self, node: usize, fault: Fault) {
         self.site.begin(node, fault);
-        self.lose_process(node);
+        // The fault may have begun with a broken disk.
+        let began = self.model.faults.last().map_or(0, |it| it.start);
+        self.lose_process(
+            node,
+            if service::may_be_short(&self.model) { 0 } else { began.saturating_sub(TOLERANCE) },
+        );
     }
 
-    fn lose_process(&mut self, node: usize) {
-        self.model.crash(node);
+    fn lose_process(&mut self, node: usize, unwritten_since: u64) {
+        self.model.crash(node, unwritten_since);
         // After a power cut, only keepalives would end these connections, and the simulated network has none.
         let clients = self.clients.iter_mut().filter(|client| client.profile.node == node);
         clients.for_each(|client| client.leave(&mut self.model));
@@ -169,7 +186,7 @@ impl World {
         self.model.end_fault();
         let listed: Vec<_> = self.get(node, "/api/queues?columns=name")?;
         fate::check_queues(&self.model, &listed);
-        Ok(())
+        definitions::check(self)
     }
 
     /// Starts the nodes that do not run, and waits until all are ready.

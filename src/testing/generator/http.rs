@@ -1,7 +1,8 @@
 //! A client of the HTTP API.
 
+use crate::actions::escape;
 use crate::coverage;
-use crate::plan::User;
+use crate::plan::{Neglect, User};
 use crate::report::{Checked, note, reach, violation};
 use crate::site::Port;
 use crate::world::{TIMEOUT, World};
@@ -9,7 +10,49 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+/// The body of a publish that is never completed has this size.
+const LARGE_BODY: usize = 2 << 20;
+
+fn encode(request: &str, login: &str, body: &str) -> Vec<u8> {
+    let headers = "prefer: return=representation\r\ncontent-type: application/json";
+    format!("{request} HTTP/1.0\r\n{login}{headers}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+        .into_bytes()
+}
+
+fn with_password(user: User) -> String {
+    format!(
+        "authorization: Basic {}\r\n",
+        BASE64_STANDARD.encode(format!("{}:{}", user.name(), User::PASSWORD))
+    )
+}
+
 impl World {
+    /// Opens connections for a user who is no administrator, and leaves a part of their requests undone.
+    pub fn neglect(&mut self, node: usize, count: u64, part: Neglect) -> Checked {
+        self.model.has_neglected_requests = true;
+        let bytes = match part {
+            Neglect::Request => Vec::new(),
+            Neglect::Body => {
+                let request = "POST /api/exchanges/%2F/amq.direct/publish";
+                let mut bytes = encode(request, &with_password(User::Writer), &" ".repeat(LARGE_BODY));
+                bytes.truncate(LARGE_BODY / 2);
+                bytes
+            }
+            Neglect::Response(queue) => {
+                let request =
+                    format!("POST /api/queues/%2F/{}/browse", escape(&self.plan.queues[queue].name));
+                encode(&request, &with_password(User::Reader), r#"{"count": 10000, "encoding": "base64"}"#)
+            }
+        };
+        for _ in 0..count {
+            let mut socket = self.site.connect(node, Port::Http);
+            socket.output.clone_from(&bytes);
+            self.neglected.push(socket);
+            self.run_until(if matches!(part, Neglect::Response(_)) { 200 } else { 1 }, |_| false)?;
+        }
+        Ok(())
+    }
+
     /// Returns the status, the head and the body of the response. Without one, the status is 0.
     fn exchange(
         &mut self,
@@ -17,11 +60,8 @@ impl World {
         (request, login): (&str, &str),
         body: &str,
     ) -> Checked<(u16, String, Vec<u8>)> {
-        let (mut socket, length) = (self.site.connect(node, Port::Http), body.len());
-        let headers = format!(
-            "{login}prefer: return=representation\r\ncontent-type: application/json\r\ncontent-length: {length}"
-        );
-        socket.output = format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}").into_bytes();
+        let mut socket = self.site.connect(node, Port::Http);
+        socket.output = encode(request, login, body);
         self.run_until(TIMEOUT, |_| {
             socket.write();
             socket.read();
@@ -53,10 +93,7 @@ impl World {
     pub fn http_as(&mut self, user: User, node: usize, request: &str, body: &str) -> Checked<(u16, Vec<u8>)> {
         let login = match &self.session {
             Some((owner, headers)) if *owner == user => headers.clone(),
-            _ => format!(
-                "authorization: Basic {}\r\n",
-                BASE64_STANDARD.encode(format!("{}:{}", user.name(), User::PASSWORD))
-            ),
+            _ => with_password(user),
         };
         self.exchange(node, (request, &login), body).map(|(status, _, body)| (status, body))
     }

@@ -1,7 +1,6 @@
 //! Publishes and takes messages over HTTP.
 
-use crate::client::{ID_HEADER, PADDING_HEADER, next_address};
-use crate::draw::settings::KEY_HEADER;
+use crate::client::next_address;
 use crate::model::{Consumer, Delivery, Outcome, Status};
 use crate::oracle::{content, fate};
 use crate::plan::{Action, Batch, Order, Profile, Settling, User};
@@ -21,9 +20,8 @@ impl World {
     /// The request that publishes a message, and its body.
     fn publication(&self, number: usize) -> (String, Value) {
         let message = &self.model.messages[number];
-        let ((exchange, routing_key), key) = (self.model.route(&message.address), message.key.to_string());
-        let mut headers =
-            json!({KEY_HEADER: key, ID_HEADER: key, PADDING_HEADER: content::padding(message.padding)});
+        let ((exchange, routing_key), mut headers) =
+            (self.model.route(&message.address), Value::from_iter(message.headers()));
         if message.delay > 0 {
             headers[message.delay_header()] = message.delay.into();
         }

@@ -5,8 +5,8 @@ use crate::model::{Certainty, QueueState};
 use crate::oracle::service;
 use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Queue, Role, Step, User};
 use crate::report::{Checked, reach, violation};
-use crate::world::World;
-use serde_json::json;
+use crate::world::{TIMEOUT, World};
+use serde_json::{Value, json};
 
 pub const REFUSED_DECLARATION: &str = "queue: its declaration is refused";
 pub const CONTRACTOR: &str = "/api/users/contractor";
@@ -34,7 +34,9 @@ impl World {
         // The last queues take the dead letters, so the first ones cannot expire while these are declared.
         for (number, queue) in self.plan.queues.clone().iter().enumerate().rev() {
             self.model.queues[number] = QueueState::new(queue.clone(), self.now());
-            self.declare(number, queue)?;
+            if !matches!(queue.role, Role::Subscription(_)) {
+                self.declare(number, queue)?;
+            }
             // The consumer of a session's first connection has had no messages.
             self.model.connections.iter_mut().for_each(|connection| connection.consumers.clear());
         }
@@ -75,7 +77,9 @@ impl World {
     /// Declares a queue again that an operator has deleted.
     pub fn declare_again(&mut self, number: usize) -> Checked {
         let (queue, state) = (self.plan.queues[number].clone(), &self.model.queues[number]);
-        let is_simple = state.is_declared && queue.role != Role::Session && !queue.is_stream();
+        let is_simple = state.is_declared
+            && matches!(queue.role, Role::Work | Role::DeadLetters { .. })
+            && !queue.is_stream();
         // A broker that is short of memory refuses declarations.
         if state.deleted_at.is_none()
             || !is_simple
@@ -92,6 +96,20 @@ impl World {
         Ok(())
     }
 
+    /// Creates a bridge from an exchange, and waits until it has bound its buffer.
+    fn start_copying(&mut self, order: Order) -> Checked {
+        let (path, end) = (format!("/api/bridges/%2F/{}", order.queue), self.now() + TIMEOUT);
+        self.administer(&order)?;
+        while self.get::<Value>(order.node, &path)?["state"] != "running" {
+            if self.now() > end {
+                return violation("progress: a new bridge does not start", order.queue);
+            }
+            self.run_until(100, |_| false)?;
+        }
+        self.model.queues[order.queue].is_bound = Certainty::Yes;
+        Ok(())
+    }
+
     fn declare(&mut self, number: usize, queue: &Queue) -> Checked {
         let client = self.add_client(Profile::for_queue(queue.node, number, queue), [Task::Declare(number)]);
         if !self.run_until(30_000, |world| !world.clients[client].is_waiting())? {
@@ -103,8 +121,12 @@ impl World {
         }
         let bind = Order { user: User::Administrator, node: queue.node, queue: number, action: Action::Bind };
         match queue.role {
-            Role::Work if queue.pattern.is_some() => self.administer(&bind).map(drop),
-            Role::Work => Ok(()),
+            Role::Work if let Some(pattern) = &queue.pattern => {
+                self.administer(&bind)?;
+                self.declare_copies(number, "amq.topic", &[json!({"routing_key": pattern})])
+            }
+            Role::Work | Role::Subscription(_) => Ok(()),
+            Role::Copies => self.start_copying(Order { action: Action::Bridge, ..bind }),
             Role::DeadLetters { source } => self.route_dead_letters(source, number),
             Role::Session if self.model.queues[number].is_declared => {
                 self.model.queues[number].is_bound = Certainty::Yes;

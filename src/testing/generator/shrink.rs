@@ -18,7 +18,14 @@ fn variants(plan: &Plan) -> Vec<Plan> {
     add(&|plan| _ = plan.clients.pop());
     add(&|plan| drop(plan.queues.pop()));
     add(&|plan| plan.latency = None);
+    add(&|plan| plan.disk_latency = None);
+    add(&|plan| plan.roomy_nodes.clear());
+    for at in 0..plan.clients.len() {
+        add(&|plan| plan.clients[at].is_unusual = false);
+    }
     for (at, queue) in plan.queues.iter().enumerate() {
+        add(&|plan| plan.queues[at].copies = 0);
+        add(&|plan| plan.queues[at].bridge_options.clear());
         queue.arguments.keys().for_each(|name| add(&|plan| drop(plan.queues[at].arguments.remove(name))));
     }
     for at in 0..plan.steps.len() {
@@ -34,7 +41,8 @@ fn variants(plan: &Plan) -> Vec<Plan> {
         });
         add(&|plan| {
             if let Step::Publish { batch, .. } = &mut plan.steps[at] {
-                (batch.padding, batch.has_priorities, batch.is_retained) = (0, false, false);
+                (batch.padding, batch.has_priorities, batch.is_retained, batch.odd_header) =
+                    (0, false, false, None);
             }
         });
     }

@@ -2,8 +2,8 @@
 
 use crate::client::Task;
 use crate::model::{Revoked, Right};
-use crate::oracle::{access, census, fate, memory, progress, reports, service, truth, warnings};
-use crate::plan::{Profile, Protocol, Publishing, Revocation, Settling, Step, User};
+use crate::oracle::{census, definitions, fate, memory, progress, reports, routes, service, truth, warnings};
+use crate::plan::{Listeners, Profile, Protocol, Publishing, Revocation, Role, Settling, Step, User};
 use crate::report::{Checked, note};
 use crate::setup::{CONTRACTOR, CONTRACTOR_PERMISSIONS};
 use crate::world::World;
@@ -13,6 +13,7 @@ fn assignment(step: Step) -> Option<(usize, Task)> {
     Some(match step {
         Step::Publish { client, batch, .. } => (client, Task::Publish(batch)),
         Step::Commit { client } => (client, Task::Commit),
+        Step::Prepare { client } => (client, Task::Prepare),
         Step::Rollback { client } => (client, Task::Rollback),
         Step::Consume { client, queue, prefetch, settling, is_selective } => {
             (client, Task::Consume { queue, prefetch, settling, is_selective })
@@ -21,6 +22,7 @@ fn assignment(step: Step) -> Option<(usize, Task)> {
         Step::Cancel { client } => (client, Task::Cancel),
         Step::Read { client, queue, start, settling } => (client, Task::Read { queue, start, settling }),
         Step::Settle { client, settling } => (client, Task::Settle(settling)),
+        Step::Tamper { client, queue, harm } => (client, Task::Tamper(queue, harm)),
         Step::Close { client } => (client, Task::Close),
         Step::Purge { client, queue } => (client, Task::Purge(queue)),
         _ => return None,
@@ -30,12 +32,21 @@ fn assignment(step: Step) -> Option<(usize, Task)> {
 impl World {
     pub fn run(&mut self) -> Checked {
         self.set_up()?;
+        definitions::remember(self)?;
         let mut steps = self.plan.steps.clone().into_iter().peekable();
         while let Some(step) = steps.next() {
             note(format_args!("step: {step:?}"));
             let is_hurried = [Some(&step), steps.peek()].iter().any(|it| matches!(it, Some(Step::After(_))));
             let ends_fault = !self.model.is_cluster && !is_hurried && !matches!(step, Step::Fault { .. });
+            let is_change = matches!(
+                step,
+                Step::Administer(_) | Step::Confirm | Step::Declare(_) | Step::Revoke(_) | Step::Limit { .. }
+            );
+            self.definitions.take_if(|_| is_change);
             self.begin(step)?;
+            if is_change && !is_hurried {
+                definitions::remember(self)?;
+            }
             if !is_hurried {
                 self.settle()?;
             }
@@ -52,15 +63,16 @@ impl World {
         census::check(self)?;
         reports::check_findings(self)?;
         service::check_bystander(self)?;
-        access::check_isolation(self)?;
         note(format_args!("the faults end"));
         progress::check_recovery(self)?;
         let now = self.now();
         let losses = fate::check_all(&mut self.model, now);
         reports::check(self, &losses)?;
+        census::check_scheduled(self)?;
         census::check_subscriptions(self)?;
         memory::check_idle(self)?;
-        truth::check_redundancy(self)
+        truth::check_redundancy(self)?;
+        census::check_after_outage(self)
     }
 
     fn begin(&mut self, step: Step) -> Checked {
@@ -75,10 +87,9 @@ impl World {
                     self.add_client(Profile::administrator(node), [Task::OpenChannels(channels)]);
                 }
             }
-            Step::Listen { node, is_selective } => {
-                let profile = Profile { protocol: Protocol::Stomp, ..Profile::administrator(node) };
-                self.add_client(profile, [Task::Listen { is_selective }]);
-            }
+            Step::Listen(listeners) => self.add_listeners(listeners)?,
+            Step::Neglect { node, count, part } => self.neglect(node, count, part)?,
+            Step::Sweep { node, queue } => routes::check(self, node, queue)?,
             Step::Stall { client } => self.stall(client),
             Step::StopReading { client } => {
                 self.clients[client].tasks.push_back(Task::RoundTrip);
@@ -112,12 +123,9 @@ impl World {
                 let request =
                     format!("PUT /api/vhost-limits/%2F/max-{}bytes", if is_stored { "stored-" } else { "" });
                 self.model.has_quota = true;
-                self.http_as(
-                    User::Administrator,
-                    self.healthy_node(),
-                    &request,
-                    &format!(r#"{{"value": {bytes}}}"#),
-                )?;
+                let body = format!(r#"{{"value": {bytes}}}"#);
+                let (status, _) = self.http_as(User::Administrator, self.healthy_node(), &request, &body)?;
+                self.model.has_unknown_change |= !(200..300).contains(&status);
             }
             Step::Wait(time) | Step::After(time) => _ = self.run_until(time, |_| false)?,
             step => assignment(step).into_iter().for_each(|(client, task)| self.assign(client, task)),
@@ -129,8 +137,17 @@ impl World {
         let own @ Profile { protocol, node, user, publishing, .. } = self.plan.clients[client];
         let usual = Profile { user, ..Profile::administrator(node) };
         let other = match task {
+            Task::Consume { queue, prefetch, settling, .. }
+                if let Role::Subscription(protocol) = self.plan.queues[queue].role =>
+            {
+                return self.subscribe(Profile { protocol, ..usual }, queue, prefetch, settling);
+            }
             // In AMQP 1.0 and MQTT, a refused publish has no effect on the acknowledgements after it.
-            Task::Consume { settling: Settling::Work { .. }, .. } if protocol == Protocol::Amqp10 => usual,
+            Task::Consume { settling: Settling::Work { .. }, .. }
+                if protocol == Protocol::Amqp10 && publishing != Publishing::Transactions =>
+            {
+                usual
+            }
             // A commit that fails would take the acknowledgement back.
             Task::Consume { settling: Settling::Continue, .. } if publishing == Publishing::Transactions => {
                 usual
@@ -142,12 +159,37 @@ impl World {
                     own
                 }
             }
+            Task::Tamper(..) => own,
             // Only the client of AMQP 0-9-1 can purge and poll, and knows offsets.
             Task::Purge(_) | Task::Poll { .. } => usual,
             Task::Read { .. } if protocol != Protocol::Amqp091 => usual,
             _ => return self.clients[client].tasks.push_back(task),
         };
         self.add_client(other, [task]);
+    }
+
+    /// A new client subscribes. A second one would not get the queue of a temporary subscription.
+    fn subscribe(&mut self, profile: Profile, queue: usize, prefetch: u16, settling: Settling) {
+        if self.plan.queues[queue].is_temporary() && !self.subscribed.insert(queue) {
+            return;
+        }
+        let can_settle = profile.protocol != Protocol::Mqtt || settling == Settling::Never;
+        let settling = if can_settle && !settling.is_worker() { settling } else { Settling::Acknowledge };
+        self.add_client(profile, [Task::Consume { queue, prefetch, settling, is_selective: false }]);
+    }
+
+    fn add_listeners(&mut self, listeners: Listeners) -> Checked {
+        let Listeners { node, protocol, connections, subscriptions, is_selective, stalls } = listeners;
+        let first = self.clients.len();
+        for _ in 0..connections {
+            let profile = Profile { protocol, ..Profile::administrator(node) };
+            self.add_client(profile, [Task::Listen { subscriptions, is_selective }]);
+        }
+        if stalls {
+            self.settle()?;
+            (first..self.clients.len()).for_each(|client| self.stall(client));
+        }
+        Ok(())
     }
 
     fn stall(&mut self, client: usize) {
@@ -159,6 +201,11 @@ impl World {
 
     fn add_crowd(&mut self, count: u64, step: Step, stalls: bool) -> Checked {
         let Some((client, task)) = assignment(step) else { return Ok(()) };
+        if matches!(task, Task::Consume { queue, .. } if matches!(self.plan.queues[queue].role, Role::Subscription(_)))
+        {
+            (0..count).for_each(|_| self.assign(client, task.clone()));
+            return Ok(());
+        }
         let (first, profile) = (self.clients.len(), Profile { session: None, ..self.plan.clients[client] });
         let commit = (profile.publishing == Publishing::Transactions).then_some(Task::Commit);
         for _ in 0..count {
@@ -203,6 +250,7 @@ impl World {
         // A change waits for a node that has failed, and the cluster may then refuse it.
         let (status, _) = self.http_as(User::Administrator, self.healthy_node(), &request, body)?;
         let is_committed = (200..300).contains(&status);
+        self.model.has_unknown_change |= !is_committed;
         // A node that is cut off keeps the permissions that it last knew.
         let known_since =
             (is_committed && self.fault.is_none()).then(|| (self.model.messages.len(), self.now()));

@@ -1,7 +1,9 @@
 //! Finds the mistakes of a plan that was written by hand, which a run would report as faults of the broker.
 
 use crate::draw::settings::{EXCHANGE, ROUTING_KEY};
-use crate::plan::{Batch, Order, Plan, Profile, Protocol, Publishing, Queue, Role, Settling, Step};
+use crate::plan::{
+    self, Batch, Listeners, Order, Plan, Profile, Protocol, Publishing, Queue, Role, Settling, Step,
+};
 use fairlead_kernel::settings::Setting;
 use serde_json::Value;
 
@@ -21,7 +23,7 @@ fn check_position(what: &str, position: usize, count: usize) -> Result<(), Strin
 fn check_publishing(&Profile { protocol, publishing, .. }: &Profile) -> Result<(), String> {
     match (protocol, publishing) {
         (Protocol::Mqtt, Publishing::ExactlyOnce) => Ok(()),
-        (_, Publishing::ExactlyOnce) | (Protocol::Mqtt | Protocol::Amqp10, Publishing::Transactions) => {
+        (_, Publishing::ExactlyOnce) | (Protocol::Mqtt, Publishing::Transactions) => {
             Err(format!("the client of {protocol:?} cannot publish with {publishing:?}"))
         }
         _ => Ok(()),
@@ -37,6 +39,7 @@ impl Plan {
         if self.memory_mib < LEAST_MIB || self.volume_mib < LEAST_MIB {
             return Err(format!("expected memory_mib and volume_mib of at least {LEAST_MIB}"));
         }
+        self.roomy_nodes.iter().try_for_each(|node| self.check_node(*node))?;
         let at = |what: &'static str, position: usize| move |error| format!("{what} {position}: {error}");
         (0..self.queues.len())
             .try_for_each(|queue| self.check_declaration(queue).map_err(at("queue", queue)))?;
@@ -95,6 +98,12 @@ impl Plan {
             Role::Work | Role::Session if queue.is_retry_queue => {
                 Err("a retry queue needs the role DeadLetters".to_owned())
             }
+            Role::Subscription(Protocol::Amqp091 | Protocol::Amqp010) => {
+                Err("only AMQP 1.0, MQTT and STOMP have subscriptions".to_owned())
+            }
+            Role::Subscription(_) | Role::Session | Role::Copies if queue.pattern.is_none() => {
+                Err("it needs a pattern".to_owned())
+            }
             _ => self.check_node(queue.node),
         }
     }
@@ -121,8 +130,10 @@ impl Plan {
             Consume { client, queue, .. }
             | Poll { client, queue, .. }
             | Read { client, queue, .. }
+            | Tamper { client, queue, .. }
             | Purge { client, queue } => self.check_client(*client).and(self.check_queue(*queue)),
             Commit { client }
+            | Prepare { client }
             | Rollback { client }
             | Cancel { client }
             | Stall { client }
@@ -133,12 +144,17 @@ impl Plan {
             Roam { client, node } => self.check_client(*client).and(self.check_node(*node)),
             Declare(queue) => self.check_queue(*queue),
             Crowd { step, .. } => self.check_step(step),
-            Administer(Order { node, queue, .. }) | Preview(Order { node, queue, .. }) => {
+            Administer(Order { node, queue, .. })
+            | Preview(Order { node, queue, .. })
+            | Sweep { node, queue }
+            | Neglect { node, part: plan::Neglect::Response(queue), .. } => {
                 self.check_node(*node).and(self.check_queue(*queue))
             }
-            LeakChannels { node, .. } | Listen { node, .. } | Fault { node, .. } | Forget { node, .. } => {
-                self.check_node(*node)
-            }
+            LeakChannels { node, .. }
+            | Listen(Listeners { node, .. })
+            | Neglect { node, .. }
+            | Fault { node, .. }
+            | Forget { node, .. } => self.check_node(*node),
             After(_)
             | Limit { .. }
             | Count

@@ -1,14 +1,16 @@
 //! The brokers and the clients of one plan, and the loop that advances their time.
 
 use crate::actions::Previewed;
-use crate::client::{Client, Task};
+use crate::client::{Client, Socket, Task};
 use crate::http::text;
 use crate::model::Model;
+use crate::oracle::definitions::Definitions;
 use crate::oracle::{disk, memory};
 use crate::os;
 use crate::plan::{Fault, Plan, Profile, Publishing, User};
 use crate::report::{Checked, violation};
 use crate::site::{Site, Target};
+use std::collections::BTreeSet;
 
 /// Milliseconds that a request over HTTP or a start may take.
 pub const TIMEOUT: u64 = 60_000;
@@ -32,6 +34,12 @@ pub struct World {
     pub previewed: Option<Previewed>,
     /// The user who has a session of the HTTP API, and the headers that name it.
     pub session: Option<(User, String)>,
+    /// The queues of the temporary subscriptions that have got their clients.
+    pub subscribed: BTreeSet<usize>,
+    /// The connections to the HTTP API that clients have left open.
+    pub neglected: Vec<Socket>,
+    /// What the broker has exported after the last change, if that is certain.
+    pub definitions: Option<Definitions>,
     /// When the clients last moved bytes, and when they or a disk last did.
     last_progress: u64,
     last_work: u64,
@@ -52,6 +60,9 @@ impl World {
             has_lost_replicas: false,
             previewed: None,
             session: None,
+            subscribed: BTreeSet::new(),
+            neglected: Vec::new(),
+            definitions: None,
             last_progress: 0,
             last_work: 0,
             plan,
@@ -105,6 +116,7 @@ impl World {
                 (self.last_progress, self.last_work) = (now, now);
             }
         }
+        self.neglected.iter_mut().for_each(|socket| _ = socket.write());
         let longest = if self.model.is_cluster { 20 } else { 100 };
         self.site.wait(now + ((now - self.last_work) / 4).min(longest));
         self.model.pass_time(self.now());
@@ -126,7 +138,12 @@ impl World {
     /// Runs until the clients are done, or have made no progress for a while.
     pub fn settle(&mut self) -> Checked {
         let is_quiet = |world: &World| {
-            world.quiet_for() > if world.clients.iter().any(Client::is_waiting) { 1_000 } else { 30 }
+            world.quiet_for()
+                > if world.clients.iter().any(Client::is_waiting) {
+                    1_000
+                } else {
+                    30 + 4 * world.plan.disk_latency.unwrap_or(0)
+                }
         };
         self.last_progress = self.now();
         self.run_until(TIMEOUT, is_quiet).map(drop)

@@ -1,10 +1,8 @@
 //! An AMQP 0-10 client. Unless it is a worker, it consumes in a session of its own.
 
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER};
-use crate::draw::settings::KEY_HEADER;
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
 use crate::model::{Message, Outcome};
-use crate::oracle::content;
-use crate::plan::{Profile, Publishing, User};
+use crate::plan::{Harm, Profile, Publishing, Queue, User};
 use crate::report::{Checked, violation};
 use fairlead_amqp_0_10::codec::frame::{self, put_control};
 use fairlead_amqp_0_10::codec::protocol_header::PROTOCOL_HEADER;
@@ -12,7 +10,7 @@ use fairlead_amqp_0_10::codec::{self, Composite, Frame, Map, Reader, SequenceSet
 use fairlead_amqp_0_10::spec::message::{
     self, AcceptMode, AcquireMode, CreditUnit, DeliveryMode, DeliveryProperties,
 };
-use fairlead_amqp_0_10::spec::{Control, connection, execution, tx};
+use fairlead_amqp_0_10::spec::{Control, connection, dtx, exchange, execution, queue, tx};
 use fairlead_client::amqp_0_10::{self as client, CommandNumber, Limits, SessionState, UNLIMITED};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -34,6 +32,8 @@ pub struct Amqp010 {
     unconfirmed: BTreeMap<CommandNumber, usize>,
     /// The session and the command whose completion is awaited.
     request: Option<(usize, CommandNumber)>,
+    /// The number of distributed transactions that it has begun, and whether the last one is open.
+    branches: (u32, bool),
 }
 
 fn malformed<T>(what: impl Debug) -> Checked<T> {
@@ -41,20 +41,15 @@ fn malformed<T>(what: impl Debug) -> Checked<T> {
 }
 
 fn encode_header(message: &Message, key: &str) -> Vec<u8> {
-    let headers =
-        codec::map_of(2 + usize::from(message.delay > 0) + usize::from(message.padding > 0), |out| {
-            if message.padding > 0 {
-                codec::put_text_entry(out, PADDING_HEADER, &content::padding(message.padding));
-            }
-            for name in [KEY_HEADER, ID_HEADER] {
-                codec::put_text_entry(out, name, &message.key.to_string());
-            }
-            if message.delay > 0 {
-                codec::writer::put_str8(out, message.delay_header());
-                codec::writer::put_uint8(out, INT64);
-                codec::writer::put_uint64(out, message.delay);
-            }
-        });
+    let texts = message.headers();
+    let headers = codec::map_of(texts.len() + usize::from(message.delay > 0), |out| {
+        texts.iter().for_each(|(name, value)| codec::put_text_entry(out, name, value));
+        if message.delay > 0 {
+            codec::writer::put_str8(out, message.delay_header());
+            codec::writer::put_uint8(out, INT64);
+            codec::writer::put_uint64(out, message.delay);
+        }
+    });
     let (mut header, delivery_mode) = (Vec::new(), message.is_persistent.then_some(DeliveryMode::PERSISTENT));
     DeliveryProperties {
         routing_key: Some(key),
@@ -83,6 +78,10 @@ fn is_flagged(header: &[u8]) -> Checked<bool> {
     Ok(is_flagged)
 }
 
+fn xid(id: &str) -> Option<dtx::Xid<'_>> {
+    Some(dtx::Xid { format: Some(1), global_id: Some(id.as_bytes()), branch_id: Some(b"1") })
+}
+
 fn closed(text: String) -> Event {
     Event::Closed { code: None, text }
 }
@@ -96,11 +95,76 @@ impl Amqp010 {
             consuming: CONSUMING,
             unconfirmed: BTreeMap::new(),
             request: None,
+            branches: (0, false),
         }
     }
 
     fn ask(&mut self, session: usize, command: &impl Composite, output: &mut Vec<u8>) {
         self.request = Some((session, self.sessions[session].send(command, true, output)));
+    }
+
+    fn global_id(&self) -> String {
+        format!("{}-{}", self.connection, self.branches.0)
+    }
+
+    /// Begins a distributed transaction, if it uses those and has none.
+    fn begin_branch(&mut self, output: &mut Vec<u8>) {
+        if self.profile.has_branches() && !self.branches.1 {
+            self.branches = (self.branches.0 + 1, true);
+            let id = self.global_id();
+            self.sessions[PUBLISHING].send(
+                &dtx::Start { xid: xid(&id), ..Default::default() },
+                false,
+                output,
+            );
+        }
+    }
+
+    /// Ends its distributed transaction with a prepare, a commit or a rollback. Every second commit has one phase.
+    fn end_branch(&mut self, command: &Command<'_>, output: &mut Vec<u8>) {
+        self.begin_branch(output);
+        self.branches.1 = false;
+        let (id, one_phase) = (self.global_id(), self.branches.0.is_multiple_of(2));
+        let xid = xid(&id);
+        self.sessions[PUBLISHING].send(&dtx::End { xid, ..Default::default() }, false, output);
+        match command {
+            Command::Prepare => self.ask(PUBLISHING, &dtx::Prepare { xid }, output),
+            Command::Rollback => self.ask(PUBLISHING, &dtx::Rollback { xid }, output),
+            _ => {
+                if !one_phase {
+                    self.sessions[PUBLISHING].send(&dtx::Prepare { xid }, false, output);
+                }
+                self.ask(PUBLISHING, &dtx::Commit { xid, one_phase }, output);
+            }
+        }
+    }
+
+    fn tamper(&mut self, Queue { name, pattern, .. }: &Queue, harm: Harm, output: &mut Vec<u8>) {
+        let (queue, exchange, binding_key) = (Some(&**name), Some("amq.topic"), pattern.as_deref());
+        match harm {
+            Harm::Delete => self.ask(CONSUMING, &queue::Delete { queue, ..Default::default() }, output),
+            Harm::Empty => self.ask(CONSUMING, &queue::Purge { queue }, output),
+            Harm::Unbind => self.ask(CONSUMING, &exchange::Unbind { queue, exchange, binding_key }, output),
+        }
+    }
+
+    fn listen(&mut self, number: usize, output: &mut Vec<u8>) {
+        let (name, session) =
+            (format!("listener.{}.{number}", self.connection), &mut self.sessions[CONSUMING]);
+        let queue = Some(&*name);
+        session.send(
+            &queue::Declare { queue, exclusive: true, auto_delete: true, ..Default::default() },
+            false,
+            output,
+        );
+        let binding = exchange::Bind {
+            queue,
+            exchange: Some("amq.topic"),
+            binding_key: Some("#"),
+            ..Default::default()
+        };
+        session.send(&binding, false, output);
+        self.subscribe(number, &name, (0, false), output);
     }
 
     fn on_connection_frame(&mut self, frame: &Frame<'_>, output: &mut Vec<u8>) -> Checked<Option<Event>> {
@@ -128,7 +192,9 @@ impl Amqp010 {
                     let name = format!("{}-{channel}", self.connection);
                     SessionState::begin(name.as_bytes(), channel, FRAME_MAX, Limits::default(), output)
                 });
-                if self.profile.publishing == Publishing::Transactions {
+                if self.profile.has_branches() {
+                    self.sessions[PUBLISHING].send(&dtx::Select, false, output);
+                } else if self.profile.publishing == Publishing::Transactions {
                     self.sessions[PUBLISHING].send(&tx::Select, false, output);
                 }
                 return Ok(Some(Event::Opened));
@@ -175,8 +241,14 @@ impl Amqp010 {
                     .take_if(|(session, number)| *number < self.sessions[*session].first_incomplete());
                 events.extend(answered.map(|_| Event::Done(0)));
             }
+            Some(client::Event::Result(_, answer))
+                if dtx::XaResult::decode(&answer.fields).or_else(malformed)?.status
+                    == Some(dtx::XaStatus::XA_OK) => {}
             // This includes the reject of an unroutable message.
-            Some(other) => events.push(closed(format!("{other:?}"))),
+            Some(other) => {
+                self.request = None;
+                events.push(closed(format!("{other:?}")));
+            }
         }
         Ok(())
     }
@@ -211,6 +283,7 @@ impl Codec for Amqp010 {
         match command {
             Command::Heartbeat => put_control(output, 0, FRAME_MAX, &connection::Heartbeat),
             Command::Publish { number, message, route: (exchange, key), body } => {
+                self.begin_branch(output);
                 let (header, confirms) =
                     (encode_header(message, key), self.profile.publishing == Publishing::Confirms);
                 let transfer =
@@ -218,6 +291,9 @@ impl Codec for Amqp010 {
                 self.unconfirmed.extend(confirms.then_some((transfer, number)));
             }
             Command::Settle { tag, outcome } => {
+                if self.consuming == PUBLISHING {
+                    self.begin_branch(output);
+                }
                 let (mut set, id) = (SequenceSetBuffer::default(), tag.parse().unwrap_or_default());
                 set.push(id, id);
                 let (session, transfers) = (&mut self.sessions[self.consuming], Some(set.as_set()));
@@ -235,8 +311,20 @@ impl Codec for Amqp010 {
             }
             Command::Consume { consumer, queue, prefetch, acknowledges, is_worker, .. } => {
                 self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
-                self.subscribe(consumer, queue, (prefetch, acknowledges), output);
+                self.subscribe(consumer, &queue.name, (prefetch, acknowledges), output);
             }
+            Command::Tamper(queue, harm) => self.tamper(queue, harm, output),
+            Command::Listen { subscriptions, .. } => {
+                (0..subscriptions as usize).for_each(|it| self.listen(it, output))
+            }
+            Command::Commit | Command::Prepare | Command::Rollback if self.profile.has_branches() => {
+                self.end_branch(&command, output)
+            }
+            Command::Cancel(consumer) => self.ask(
+                self.consuming,
+                &message::Cancel { destination: Some(&consumer.to_string()) },
+                output,
+            ),
             Command::Commit => self.ask(PUBLISHING, &tx::Commit, output),
             Command::Rollback => self.ask(PUBLISHING, &tx::Rollback, output),
             Command::RoundTrip => self.ask(PUBLISHING, &execution::Sync, output),

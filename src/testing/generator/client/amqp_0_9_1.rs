@@ -1,12 +1,8 @@
 //! An AMQP 0-9-1 client. Unless it is a worker, it consumes on a channel of its own.
 
-use super::protocol::{
-    Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER, Properties, SELECTOR,
-};
-use crate::draw::settings::KEY_HEADER;
-use crate::model::{Message, Outcome};
-use crate::oracle::content;
-use crate::plan::{Profile, Publishing, Queue, Start, User};
+use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS, Properties, SELECTOR};
+use crate::model::{KEY_HEADER, Message, Outcome, PADDING_HEADER};
+use crate::plan::{Harm, Profile, Publishing, Queue, Start, User};
 use crate::report::{Checked, violation};
 use fairlead_amqp_0_9_1::codec::protocol_header::PROTOCOL_HEADER;
 use fairlead_amqp_0_9_1::codec::{Payload, TableWriter, frame};
@@ -60,11 +56,44 @@ fn declare(queue: &Queue, output: &mut Vec<u8>) {
     );
 }
 
+/// Writes what a worker copies when it publishes a message that has once expired in this queue.
+fn put_death(queue: &str, entry: &mut TableWriter) {
+    entry.put_str("queue", queue).put_str("reason", "expired").put_i64("count", 1).put_timestamp("time", 1);
+    entry.put_str("exchange", "amq.direct").put_array("routing-keys", |keys| _ = keys.push_str("earlier"));
+}
+
+fn tamper(Queue { name: queue, pattern, .. }: &Queue, harm: Harm, output: &mut Vec<u8>) {
+    let (exchange, routing_key) = ("amq.topic", pattern.as_deref().unwrap_or_default());
+    match harm {
+        Harm::Delete => encode_method(output, CONSUMING, &queue::Delete { queue, ..Default::default() }),
+        Harm::Empty => encode_method(output, CONSUMING, &basic::Get { queue, no_ack: true }),
+        Harm::Unbind => encode_method(
+            output,
+            CONSUMING,
+            &queue::Unbind { queue, exchange, routing_key, ..Default::default() },
+        ),
+    }
+}
+
+fn listen(subscriptions: u64, output: &mut Vec<u8>) {
+    for _ in 0..subscriptions {
+        encode_method(output, CONSUMING, &queue::Declare { exclusive: true, ..Default::default() });
+        encode_method(
+            output,
+            CONSUMING,
+            &queue::Bind { exchange: "amq.topic", routing_key: "#", ..Default::default() },
+        );
+        encode_method(output, CONSUMING, &basic::Consume { no_ack: true, ..Default::default() });
+    }
+}
+
 fn publish(message: &Message, (exchange, routing_key): (&str, &str), body: &[u8], output: &mut Vec<u8>) {
-    let (mut headers, mut properties, key) = (TableWriter::new(), Vec::new(), message.key.to_string());
-    headers.put_str(KEY_HEADER, &key).put_str(ID_HEADER, &key);
-    if message.padding > 0 {
-        headers.put_str(PADDING_HEADER, &content::padding(message.padding));
+    let (mut headers, mut properties) = (TableWriter::new(), Vec::new());
+    for (name, value) in message.headers() {
+        match name {
+            "x-death" => headers.put_array(name, |deaths| _ = deaths.push_table(|it| put_death(&value, it))),
+            _ => headers.put_str(name, &value),
+        };
     }
     if message.delay > 0 {
         headers.put_i64(message.delay_header(), message.delay.cast_signed());
@@ -264,10 +293,16 @@ impl Codec for Amqp091 {
             }
             Command::Settle { tag, outcome } => {
                 let delivery_tag = tag.parse().unwrap_or_default();
+                let requeue = outcome == Outcome::Requeued;
                 if outcome == Outcome::Consumed {
                     encode_method(output, self.consuming, &basic::Ack { delivery_tag, multiple: false });
+                } else if self.profile.is_unusual {
+                    encode_method(
+                        output,
+                        self.consuming,
+                        &basic::Nack { delivery_tag, multiple: false, requeue },
+                    );
                 } else {
-                    let requeue = outcome == Outcome::Requeued;
                     encode_method(output, self.consuming, &basic::Reject { delivery_tag, requeue });
                 }
             }
@@ -278,7 +313,9 @@ impl Codec for Amqp091 {
             Command::Close => {
                 encode_method(output, 0, &connection::Close { reply_code: 200, ..Default::default() })
             }
-            Command::ReadRetained | Command::Listen { .. } => return false,
+            Command::ReadRetained | Command::Prepare => return false,
+            Command::Tamper(queue, harm) => tamper(queue, harm, output),
+            Command::Listen { subscriptions, .. } => listen(subscriptions, output),
             Command::Declare(queue) => declare(queue, output),
             Command::Count(queue) => {
                 let query = queue::Declare { queue, passive: true, ..Default::default() };
@@ -291,7 +328,13 @@ impl Codec for Amqp091 {
                 let mut arguments = TableWriter::new();
                 is_selective.then(|| arguments.put_str("x-apache-selector", SELECTOR));
                 self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
-                consume((self.consuming, consumer), queue, (prefetch, acknowledges), &arguments, output);
+                consume(
+                    (self.consuming, consumer),
+                    &queue.name,
+                    (prefetch, acknowledges),
+                    &arguments,
+                    output,
+                );
             }
             Command::Get { consumer, queue, acknowledges } => {
                 self.polling = consumer;

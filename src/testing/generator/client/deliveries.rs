@@ -5,7 +5,7 @@ use super::protocol::{Command, Details};
 use super::session::Session;
 use crate::bug::Bug;
 use crate::model::{Address, Consumer, Delivery, Job, Model, Outcome};
-use crate::oracle::{access, content, fate, streams};
+use crate::oracle::{access, content, effects, fate, streams};
 use crate::os;
 use crate::plan::{Batch, Protocol, Publishing, Settling};
 use crate::report::{Checked, note, record, violation};
@@ -14,12 +14,14 @@ use std::collections::VecDeque;
 /// The most jobs of a worker between two commits or round trips.
 const JOBS_AT_ONCE: usize = 5;
 
-fn outcome(settling: Settling, number: usize, is_flagged: bool) -> Outcome {
+/// `earlier` is the number of the message's earlier deliveries.
+fn outcome(settling: Settling, number: usize, is_flagged: bool, earlier: usize) -> Outcome {
     match (settling, number % 7) {
         (Settling::Never | Settling::Work { .. } | Settling::Continue, _) | (Settling::Mixed, 1) => {
             Outcome::Held
         }
         (Settling::RequeueOnce, _) | (Settling::Mixed, 3) if !is_flagged => Outcome::Requeued,
+        (Settling::Fail, _) if earlier < 3 => Outcome::Requeued,
         (Settling::Reject, _) | (Settling::Mixed, 4) => Outcome::Rejected,
         _ => Outcome::Consumed,
     }
@@ -40,7 +42,8 @@ impl Session {
             return violation("fate: a message reaches the wrong consumer", format_args!("message {number}"));
         };
         let is_settled = settling == Settling::Automatic || tag.is_empty();
-        let outcome = match outcome(settling, number, is_flagged) {
+        let earlier = model.messages[number].entry(model.source(queue)).map_or(0, |it| it.deliveries.len());
+        let outcome = match outcome(settling, number, is_flagged, earlier) {
             _ if is_settled => Outcome::Consumed,
             _ if self.is_closed || model.connections[connection].is_closing => Outcome::Held,
             outcome => outcome,
@@ -54,6 +57,7 @@ impl Session {
         let at = os::now();
         access::check_delivery(model, self.profile, number)?;
         fate::check_delivery(model, number, queue, at);
+        effects::check_delivery(model, number, (connection, position));
         if is_selective && !model.messages[number].key.is_multiple_of(10) {
             record("fate: a message does not match its consumer's selector", number);
         }
@@ -79,7 +83,7 @@ impl Session {
                 && self.codec.send(Command::AcknowledgeAll(tag), &mut self.socket.output)
         });
         for (job, tag) in std::mem::take(&mut self.held) {
-            let outcome = outcome(settling, job.message, false);
+            let outcome = outcome(settling, job.message, false, 0);
             if outcome == Outcome::Held {
                 self.held.push_back((job, tag));
                 continue;
@@ -98,7 +102,9 @@ impl Session {
         let address = results.map_or(Address::MissingExchange, Address::Queue);
         let is_declared =
             results.is_none_or(|queue| model.queues[queue].is_declared && model.source(queue) == queue);
-        if is_declared && !self.codec.can_publish(model.route(&address), &mut self.socket.output) {
+        if !self.codec.is_ready()
+            || is_declared && !self.codec.can_publish(model.route(&address), &mut self.socket.output)
+        {
             return;
         }
         // Libraries for AMQP 1.0 send their transfers before their dispositions.

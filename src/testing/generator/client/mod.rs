@@ -17,12 +17,12 @@ mod socket;
 mod stomp;
 
 pub use mqtt::SessionState;
-pub use protocol::{ID_HEADER, PADDING_HEADER, Properties};
+pub use protocol::Properties;
 pub use publishing::next_address;
 pub use socket::Socket;
 
 use crate::model::Model;
-use crate::plan::{Batch, Profile, Settling, Start, User};
+use crate::plan::{Batch, Harm, Profile, Settling, Start, User};
 use crate::report::{Checked, note};
 use crate::site::{Port, Site};
 use session::Session;
@@ -59,11 +59,14 @@ pub enum Task {
     /// Settles the deliveries that it holds.
     Settle(Settling),
     Listen {
+        subscriptions: u64,
         is_selective: bool,
     },
+    Tamper(usize, Harm),
     ReadRetained,
     Close,
     Commit,
+    Prepare,
     Rollback,
     RoundTrip,
     OpenChannels(u16),
@@ -114,8 +117,8 @@ impl Client {
     }
 
     /// The answer to [`Task::ReadRetained`].
-    pub fn retained(&self) -> Vec<usize> {
-        self.session.as_ref().map_or_default(|session| session.retained.clone())
+    pub fn retained(&self) -> Option<Vec<usize>> {
+        self.session.as_ref().filter(|_| !self.is_waiting()).map(|session| session.retained.clone())
     }
 
     /// Leaves its connection to a stalled client, which it returns, and connects to this node.
@@ -150,9 +153,9 @@ impl Client {
             return Ok(false);
         }
         let port = if self.profile.user == User::Remote { Port::Remote } else { Port::Amqp };
-        let session = self
-            .session
-            .get_or_insert_with(|| Session::new(self.profile, site.connect(self.profile.node, port), model));
+        let session = self.session.get_or_insert_with(|| {
+            Session::new(self.profile, site.connect(self.profile.node, port), self.tasks.front(), model)
+        });
         let has_moved = session.run(&mut self.tasks, model)?;
         if session.has_ended() {
             session.check_end(model);

@@ -1,8 +1,7 @@
-//! An MQTT client. It consumes only from its stored session, and finishes exchanges with QoS 2 after a reconnect.
+//! An MQTT client. It consumes from its stored session or from one subscription, and finishes exchanges with QoS 2 after a reconnect.
 
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
 use crate::bug::Bug;
-use crate::draw::settings::KEY_HEADER;
 use crate::model::{Message, Model, Outcome};
 use crate::oracle::content;
 use crate::plan::{Profile, Publishing, User};
@@ -38,10 +37,13 @@ const CLEAN_START: u8 = 0x02;
 /// The identifiers of properties.
 const MESSAGE_EXPIRY: u8 = 0x02;
 const SESSION_EXPIRY: u8 = 0x11;
+const WILL_DELAY: u8 = 0x18;
+const RECEIVE_MAXIMUM: u8 = 0x21;
 const USER_PROPERTY: u8 = 0x26;
 /// The reason code for a message that has reached no queue, and the first one for an error.
 const NO_SUBSCRIBERS: u8 = 0x10;
 const FAILURE: u8 = 0x80;
+const MALFORMED: u8 = 0x81;
 const TOO_LARGE: u8 = 0x95;
 const QUOTA_EXCEEDED: u8 = 0x97;
 /// The publishes that it leaves unacknowledged, which is less than the broker's Receive Maximum.
@@ -69,6 +71,8 @@ pub struct Mqtt {
     id: String,
     /// Whether the broker must know its session.
     has_session: bool,
+    /// Whether it has a stored session, or has subscribed for more than the retained messages.
+    consumes: bool,
     /// Its topic and its body.
     will: Option<(String, Vec<u8>)>,
     state: Rc<RefCell<SessionState>>,
@@ -112,11 +116,13 @@ fn answer(first: u8, id: u16) -> Vec<u8> {
 }
 
 impl Mqtt {
-    pub fn new(connection: usize, model: &mut Model) -> Mqtt {
+    /// `victim` is the queue of another client's session, whose id it uses.
+    pub fn new(connection: usize, victim: Option<usize>, model: &mut Model) -> Mqtt {
         let (profile, will) = (model.connections[connection].profile, model.connections[connection].will);
         let session = profile.session.map(|queue| &model.queues[queue]);
-        let id =
-            session.and_then(|it| it.queue.name.strip_prefix("mqtt-subscription-")?.strip_suffix("qos1"));
+        let id = session
+            .or(victim.map(|it| &model.queues[it]))
+            .and_then(|it| it.queue.name.strip_prefix("mqtt-subscription-")?.strip_suffix("qos1"));
         let state = session.map(|it| Rc::clone(&it.client_state)).unwrap_or_default();
         {
             let SessionState { last_packet, connection: newest, attempts, sent, received } =
@@ -140,7 +146,7 @@ impl Mqtt {
             id.map_or_else(|| connection.to_string(), str::to_owned),
             session.is_some_and(|it| it.is_declared && !it.may_be_gone),
         );
-        Mqtt { profile, connection, id, has_session, will, state }
+        Mqtt { profile, connection, id, has_session, consumes: profile.session.is_some(), will, state }
     }
 
     fn put_properties(&self, properties: &[u8], output: &mut Vec<u8>) {
@@ -169,16 +175,11 @@ impl Mqtt {
             state.last_packet = state.last_packet % (u16::MAX - 1) + 1;
             head.extend(state.last_packet.to_be_bytes());
         }
-        let delay = (message.delay > 0).then_some((message.delay_header(), message.delay));
-        for (name, value) in [(KEY_HEADER, message.key), (ID_HEADER, message.key)].into_iter().chain(delay) {
+        let delay = (message.delay > 0).then(|| (message.delay_header(), message.delay.to_string()));
+        for (name, value) in message.headers().into_iter().chain(delay) {
             properties.push(USER_PROPERTY);
             put_text(name, &mut properties);
-            put_text(&value.to_string(), &mut properties);
-        }
-        if message.padding > 0 {
-            properties.push(USER_PROPERTY);
-            put_text(PADDING_HEADER, &mut properties);
-            put_text(&content::padding(message.padding), &mut properties);
+            put_text(&value, &mut properties);
         }
         if let Some(time) = message.time_to_live {
             properties.push(MESSAGE_EXPIRY);
@@ -224,8 +225,7 @@ impl Mqtt {
             }
             _ => return None,
         };
-        // Without a stored session, it subscribes only for the retained messages.
-        if is_retained || self.profile.session.is_none() {
+        if is_retained || !self.consumes {
             output.extend(tag.parse().into_iter().flat_map(|id| answer(PUBACK, id)));
             events.extend(is_retained.then_some(Event::Retained(body(rest)?)));
             return Some(());
@@ -274,7 +274,7 @@ impl Mqtt {
         output: &mut Vec<u8>,
         events: &mut Vec<Event>,
     ) -> Option<()> {
-        if let (DISCONNECT, [TOO_LARGE | QUOTA_EXCEEDED, ..]) = (first, packet) {
+        if let (DISCONNECT, [MALFORMED | TOO_LARGE | QUOTA_EXCEEDED, ..]) = (first, packet) {
             // Repeating such a publish would end every connection.
             self.state.borrow_mut().sent.retain(|_, (_, packet)| packet.first() == Some(&PUBREL));
         }
@@ -308,8 +308,13 @@ impl Codec for Mqtt {
     fn open(&mut self, output: &mut Vec<u8>) {
         let keep_alive = if self.profile.has_heartbeats { HEARTBEAT_SECONDS } else { 0 };
         let is_clean = self.profile.session.is_none() || Bug::SessionDiscarded.is_planted();
-        let expiry: &[u8] =
-            if self.profile.session.is_some() { &[SESSION_EXPIRY, 0xFF, 0xFF, 0xFF, 0xFF] } else { &[] };
+        let is_unusual = self.profile.is_unusual;
+        let expiry: &[u8] = match self.profile.session {
+            // This is about half a year.
+            Some(_) if is_unusual => &[SESSION_EXPIRY, 1, 0, 0, 0, RECEIVE_MAXIMUM, 0, 2],
+            Some(_) => &[SESSION_EXPIRY, 0xFF, 0xFF, 0xFF, 0xFF],
+            None => &[],
+        };
         let will = WILL_WITH_QOS_1 | if Bug::WillNotRetained.is_planted() { 0 } else { WILL_RETAIN };
         let flags =
             WITH_LOGIN | if is_clean { CLEAN_START } else { 0 } | self.will.as_ref().map_or(0, |_| will);
@@ -320,7 +325,7 @@ impl Codec for Mqtt {
         self.put_properties(expiry, &mut packet);
         put_text(&self.id, &mut packet);
         if let Some((topic, body)) = &self.will {
-            self.put_properties(&[], &mut packet);
+            self.put_properties(if is_unusual { &[WILL_DELAY, 0, 0, 0, 1] } else { &[] }, &mut packet);
             put_text(topic, &mut packet);
             put_text(body, &mut packet);
         }
@@ -345,6 +350,22 @@ impl Codec for Mqtt {
                 let (pattern, qos) =
                     (queue.pattern.as_deref().unwrap_or_default(), 1 + u8::from(queue.has_qos_2));
                 self.write_filter(SUBSCRIBE, pattern, &[qos], output);
+            }
+            Command::Consume { queue, .. } => {
+                let shared = queue.name.strip_prefix("mqtt-share/").map(|rest| format!("$share/{rest}"));
+                self.consumes = true;
+                self.write_filter(
+                    SUBSCRIBE,
+                    &shared.or(queue.pattern.clone()).unwrap_or_default(),
+                    &[1],
+                    output,
+                );
+            }
+            Command::Listen { subscriptions, .. } => {
+                let filters = ["#".to_owned()].into_iter().chain((1..).map(|it| format!("*.{it}.#")));
+                filters
+                    .take(subscriptions as usize)
+                    .for_each(|it| self.write_filter(SUBSCRIBE, &it, &[0], output));
             }
             Command::ReadRetained => self.write_filter(SUBSCRIBE, "#", &[0], output),
             Command::RoundTrip => self.write_filter(UNSUBSCRIBE, "unused", &[], output),

@@ -1,16 +1,14 @@
 //! What a client can say and hear, in any protocol.
 
 use crate::model::{Message, Outcome};
-use crate::plan::{Queue, Start};
+use crate::plan::{Harm, Queue, Start};
 use crate::report::Checked;
 
 pub const HEARTBEAT_SECONDS: u16 = 10;
-pub const PADDING_HEADER: &str = "padding";
 /// It selects the messages whose keys end in 0.
 pub const SELECTOR: &str = "key LIKE '%0'";
-pub const ID_HEADER: &str = "x-deduplication-header";
 
-/// All commands from `Declare` on are answered with [`Event::Done`].
+/// The commands from `Declare` on are answered with [`Event::Done`], unless the client stops decoding.
 pub enum Command<'a> {
     Heartbeat,
     Publish {
@@ -32,7 +30,7 @@ pub enum Command<'a> {
     Purge(&'a str),
     Consume {
         consumer: usize,
-        queue: &'a str,
+        queue: &'a Queue,
         prefetch: u16,
         acknowledges: bool,
         /// Whether the connection consumes on the channel that publishes.
@@ -53,14 +51,18 @@ pub enum Command<'a> {
         start: Start,
     },
     Commit,
+    Prepare,
     Rollback,
     /// Does nothing, on the channel that publishes.
     RoundTrip,
     OpenChannels(u16),
-    /// Subscribes to all topics, and ignores their messages.
+    /// Subscribes so often to all topics. The client decodes nothing afterwards.
     Listen {
+        subscriptions: u64,
         is_selective: bool,
     },
+    /// The client decodes nothing afterwards.
+    Tamper(&'a Queue, Harm),
     /// Subscribes to all topics for their retained messages.
     ReadRetained,
     /// In MQTT, the end of the stream is the answer.
@@ -123,6 +125,10 @@ pub trait Codec {
     fn open(&mut self, output: &mut Vec<u8>);
     /// Whether it has the credit for a message to this exchange and key. If necessary, it asks for that.
     fn can_publish(&mut self, _route: (&str, &str), _output: &mut Vec<u8>) -> bool {
+        true
+    }
+    /// Whether it can end a transaction now.
+    fn is_ready(&self) -> bool {
         true
     }
     /// Returns false if the protocol has no such command.

@@ -12,7 +12,9 @@ use std::collections::VecDeque;
 
 impl Session {
     pub(super) fn can_begin(&mut self, task: &Task, model: &Model) -> bool {
-        let Task::Publish(batch) = task else { return true };
+        let Task::Publish(batch) = task else {
+            return !matches!(task, Task::Commit | Task::Rollback) || self.codec.is_ready();
+        };
         if batch.is_paced && self.last_publish == os::now() {
             return false;
         }
@@ -23,7 +25,9 @@ impl Session {
     /// Sends the next message of a batch, and puts the rest back.
     pub(super) fn publish(&mut self, mut batch: Batch, tasks: &mut VecDeque<Task>, model: &mut Model) {
         if batch.count == 0 {
-            if !self.unanswered.is_empty() {
+            if batch.closes {
+                tasks.push_front(Task::Close);
+            } else if !self.unanswered.is_empty() {
                 tasks.push_front(Task::RoundTrip);
             }
             return;
@@ -80,6 +84,7 @@ fn after_nack(model: &Model, number: usize) -> Status {
         [entry]
             if !model.is_cluster
                 && !model.messages[number].is_retained
+                && model.copies(entry) == 1
                 && !model.queues[entry.queue].dead_letters_refusals() =>
         {
             Status::NACKED

@@ -3,17 +3,17 @@
 use super::Task;
 use super::protocol::Command;
 use super::session::Session;
-use crate::model::{Consumer, Model, Reader, Status};
+use crate::model::{Consumer, Model, QueueState, Reader, Right, Status};
 use crate::oracle::access;
 use crate::os;
-use crate::plan::{Protocol, Publishing, Settling};
+use crate::plan::{Protocol, Publishing, Role, Settling};
 use crate::report::{Checked, note, violation};
 use std::collections::VecDeque;
 
 pub(super) struct Request {
     pub task: Task,
     /// The messages whose fate the answer decides.
-    messages: Vec<usize>,
+    pub messages: Vec<usize>,
     /// Whether the user lacked the permission when the request was sent.
     pub is_forbidden: bool,
     /// The position of a purge among the removals of its queue.
@@ -40,39 +40,53 @@ impl Session {
             Task::Get { consumer } => model.connections[self.connection].consumers[consumer].queue,
             _ => return false,
         };
+        if self.profile.protocol == Protocol::Mqtt {
+            return model.denies(self.profile.user, Right::Read);
+        }
+        // Not even an administrator can consume from the queues of MQTT over another protocol.
+        let takes = !matches!(task, Task::Purge(_));
         model.forbids_taking(self.profile.user, queue)
+            || (takes && model.queues[queue].queue.is_shared_by_mqtt())
     }
 
     pub(super) fn begin(&mut self, task: Task, tasks: &mut VecDeque<Task>, model: &mut Model) {
         let (is_forbidden, mut purge) = (self.is_forbidden(&task, model), None);
         let consumer =
             |queue, settling, reader| Consumer { is_forbidden, ..Consumer::new(queue, settling, reader) };
+        let is_subscription = |it: &QueueState| it.queue.role == Role::Subscription(self.profile.protocol);
         let consumers = &mut model.connections[self.connection].consumers;
         let messages = match task {
             Task::Publish(batch) => return self.publish(batch, tasks, model),
             Task::Commit | Task::Rollback if self.profile.publishing != Publishing::Transactions => return,
-            Task::Commit | Task::Rollback => {
+            Task::Prepare if !self.profile.has_branches() => return,
+            Task::Commit | Task::Prepare | Task::Rollback => {
                 let messages = std::mem::take(&mut model.connections[self.connection].uncommitted);
-                model.commits.extend(matches!(task, Task::Commit).then(|| messages.clone()));
+                model.commits.extend((!matches!(task, Task::Rollback)).then(|| messages.clone()));
                 messages
             }
-            Task::RoundTrip => std::mem::take(&mut self.unanswered),
+            Task::RoundTrip | Task::Close => std::mem::take(&mut self.unanswered),
             Task::Purge(queue) => {
                 purge = (!is_forbidden).then(|| model.begin_purge(queue, None, os::now()));
                 model.ready(queue)
             }
-            // An MQTT client already has its only consumer, which can only acknowledge.
-            Task::Consume { settling, .. } if self.profile.protocol == Protocol::Mqtt => {
+            // The client of a stored MQTT session already has its only consumer, which can only acknowledge.
+            Task::Consume { queue, settling, .. }
+                if self.profile.protocol == Protocol::Mqtt && !is_subscription(&model.queues[queue]) =>
+            {
                 return consumers
                     .iter_mut()
                     .filter(|_| settling == Settling::Never)
                     .for_each(|it| it.settling = settling);
             }
-            Task::Consume { queue, settling, is_selective, .. } => {
+            Task::Consume { queue, settling, is_selective, prefetch } => {
                 consumers.push(Consumer {
+                    prefetch,
                     is_selective: is_selective && self.has_selectors(),
                     ..consumer(queue, settling, None)
                 });
+                if is_subscription(&model.queues[queue]) {
+                    model.begin_subscription(queue);
+                }
                 Vec::new()
             }
             Task::Poll { queue, count, settling } => {
@@ -80,11 +94,13 @@ impl Session {
                 return consumers.push(consumer(queue, settling, None));
             }
             Task::Cancel => {
-                let newest = consumers.last_mut().filter(|it| it.is_active);
-                let Some(newest) = newest.filter(|_| self.profile.protocol == Protocol::Amqp091) else {
+                let newest = consumers.last_mut().filter(|it| it.is_active());
+                // The library for AMQP 1.0 drops the deliveries of a link that it has detached.
+                let can_cancel = !matches!(self.profile.protocol, Protocol::Amqp10 | Protocol::Mqtt);
+                let Some(newest) = newest.filter(|_| can_cancel) else {
                     return;
                 };
-                newest.is_active = false;
+                newest.cancel();
                 Vec::new()
             }
             Task::Read { queue, start, settling } => {
@@ -100,14 +116,20 @@ impl Session {
                 model.connections[self.connection].leaked_channels += u64::from(count);
                 Vec::new()
             }
-            Task::Declare(_)
-            | Task::Count(_)
-            | Task::Get { .. }
-            | Task::Listen { .. }
-            | Task::ReadRetained
-            | Task::Close => Vec::new(),
+            Task::Listen { subscriptions, is_selective } => {
+                model.connections[self.connection].subscriptions = Some(subscriptions);
+                return self.tell(Command::Listen { subscriptions, is_selective });
+            }
+            Task::Tamper(queue, harm) => return self.tell(Command::Tamper(&model.queues[queue].queue, harm)),
+            Task::Declare(_) | Task::Count(_) | Task::Get { .. } | Task::ReadRetained => Vec::new(),
         };
         self.ask(Request { task, messages, is_forbidden, purge }, model);
+    }
+
+    /// Sends a command, and ignores all that the broker sends from then on.
+    fn tell(&mut self, command: Command<'_>) {
+        self.ignores_input = true;
+        self.codec.send(command, &mut self.socket.output);
     }
 
     /// Sends a request, unless the protocol has no such command.
@@ -117,7 +139,7 @@ impl Session {
             if matches!(request.task, Task::Close) {
                 let connection = &mut model.connections[self.connection];
                 connection.is_closing = true;
-                connection.consumers.iter_mut().for_each(|it| it.is_active = false);
+                connection.consumers.iter_mut().for_each(Consumer::cancel);
             }
             self.request = Some(request);
         }
@@ -138,15 +160,22 @@ impl Session {
                 purge.into_iter().for_each(|it| model.end_purge((queue, it), os::now(), &messages))
             }
             Task::Close => {
+                // A channel that the broker has closed meanwhile has reported that first.
+                model.set_status(if self.is_closed { &[] } else { &messages }, Status::Unopposed);
                 model.connections[self.connection].spare();
                 self.is_closed = true;
             }
-            Task::Consume { .. } | Task::Read { .. } => {
-                model.connections[self.connection]
-                    .consumers
-                    .last_mut()
-                    .into_iter()
-                    .for_each(|it| it.is_active = true);
+            Task::Consume { queue, .. } | Task::Read { queue, .. } => {
+                let newest = model.connections[self.connection].consumers.last_mut();
+                newest.into_iter().for_each(|it| it.active = os::now()..u64::MAX);
+                if model.queues[queue].queue.role == Role::Subscription(self.profile.protocol) {
+                    model.end_subscription(queue, self.profile.protocol);
+                }
+            }
+            Task::Prepare => {
+                model.prepared.extend(messages);
+                model.connections[self.connection].doubt();
+                self.is_closed = true;
             }
             Task::Commit => model.set_status(&messages, Status::Confirmed),
             Task::Rollback => model.set_status(&messages, Status::Void("it was rolled back")),
@@ -159,6 +188,7 @@ impl Session {
             | Task::Cancel
             | Task::Settle(_)
             | Task::Listen { .. }
+            | Task::Tamper(..)
             | Task::ReadRetained
             | Task::OpenChannels(_) => {}
         }
@@ -176,7 +206,7 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
         Task::Purge(queue) => Command::Purge(name(queue)),
         Task::Consume { queue, prefetch, settling, is_selective } => Command::Consume {
             consumer,
-            queue: name(queue),
+            queue: &model.queues[queue].queue,
             prefetch,
             acknowledges: settling != Settling::Automatic,
             is_worker: settling.is_worker(),
@@ -189,9 +219,14 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
         Task::Cancel => Command::Cancel(consumer),
         Task::Read { queue, start, .. } => Command::Read { consumer, queue: name(queue), start },
         Task::Commit => Command::Commit,
+        Task::Prepare => Command::Prepare,
         Task::Rollback => Command::Rollback,
-        Task::RoundTrip | Task::Publish(_) | Task::Poll { .. } | Task::Settle(_) => Command::RoundTrip,
-        Task::Listen { is_selective } => Command::Listen { is_selective },
+        Task::RoundTrip
+        | Task::Publish(_)
+        | Task::Poll { .. }
+        | Task::Settle(_)
+        | Task::Listen { .. }
+        | Task::Tamper(..) => Command::RoundTrip,
         Task::ReadRetained => Command::ReadRetained,
         Task::Close => Command::Close,
         Task::OpenChannels(count) => Command::OpenChannels(count),

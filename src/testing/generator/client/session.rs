@@ -9,7 +9,7 @@ use super::requests::Request;
 use super::stomp::Stomp;
 use super::{Socket, Task};
 use crate::bug::Bug;
-use crate::model::{Address, Consumer, Job, Model, Status, status_topic};
+use crate::model::{Address, Job, Model, Status, status_topic};
 use crate::oracle::order::Order;
 use crate::oracle::{access, content, fate, service};
 use crate::os;
@@ -27,6 +27,7 @@ pub struct Session {
     pub(super) socket: Socket,
     pub(super) codec: Box<dyn Codec>,
     is_open: bool,
+    pub(super) ignores_input: bool,
     pub(super) is_closed: bool,
     pub(super) request: Option<Request>,
     pub(super) unconfirmed: usize,
@@ -42,7 +43,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(profile: Profile, mut socket: Socket, model: &mut Model) -> Session {
+    pub fn new(profile: Profile, mut socket: Socket, first: Option<&Task>, model: &mut Model) -> Session {
         let connection = model.connect(profile);
         let mut codec: Box<dyn Codec> = match profile.protocol {
             Protocol::Amqp091 => Box::new(Amqp091::new(profile)),
@@ -52,7 +53,8 @@ impl Session {
                 let will = status(profile)
                     .map(|(batch, address)| model.publish(connection, &batch, address, os::now()));
                 model.connections[connection].will = will;
-                Box::new(Mqtt::new(connection, model))
+                let victim = if let Some(Task::Tamper(queue, _)) = first { Some(*queue) } else { None };
+                Box::new(Mqtt::new(connection, victim, model))
             }
             Protocol::Stomp => Box::new(Stomp::new(profile)),
         };
@@ -67,6 +69,7 @@ impl Session {
             socket,
             codec,
             is_open: false,
+            ignores_input: false,
             is_closed: false,
             request: None,
             unconfirmed: 0,
@@ -97,6 +100,16 @@ impl Session {
 
     /// Judges the end of a connection that its client has not left.
     pub fn check_end(&self, model: &mut Model) {
+        // In MQTT, the end of the stream answers a DISCONNECT.
+        if let Some(Request { task: Task::Close, messages, .. }) = &self.request
+            && self.profile.protocol == Protocol::Mqtt
+            && !self.is_closed
+            && messages
+                .iter()
+                .all(|it| model.is_undisturbed() && !service::may_refuse(model, &model.messages[*it]))
+        {
+            model.set_status(messages, Status::Unopposed);
+        }
         let connection = &mut model.connections[self.connection];
         if let Some(will) = connection.will.filter(|_| connection.is_closing && !connection.is_doubtful()) {
             if self.profile.user == User::Administrator
@@ -176,6 +189,9 @@ impl Session {
 
     fn receive(&mut self, model: &mut Model) -> Checked<bool> {
         let has_read = self.socket.read();
+        if self.ignores_input {
+            self.socket.input.clear();
+        }
         let mut events = self.decode()?;
         // The client closes its socket at an error, so it settles nothing that it has read together with one.
         self.is_closed =
@@ -209,10 +225,9 @@ impl Session {
             }
             Event::Retained(body) => self.retained.push(content::identify(model, &body)?),
             Event::Cancelled { consumer } => {
-                let Consumer { queue, is_active, .. } =
-                    &mut model.connections[self.connection].consumers[consumer];
-                *is_active = false;
-                let queue = *queue;
+                let consumer = &mut model.connections[self.connection].consumers[consumer];
+                consumer.cancel();
+                let queue = consumer.queue;
                 fate::check_cancellation(model, queue);
             }
             Event::Blocked(is_blocked) => model.connections[self.connection].is_blocked = is_blocked,

@@ -1,19 +1,13 @@
 //! A STOMP 1.2 client. Receipts are its confirms.
 
-use super::protocol::{
-    Codec, Command, Details, Event, HEARTBEAT_SECONDS, ID_HEADER, PADDING_HEADER, Properties, SELECTOR,
-};
-use crate::draw::settings::KEY_HEADER;
-use crate::model::Outcome;
-use crate::oracle::content;
-use crate::plan::{Profile, Publishing, User};
+use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS, Properties, SELECTOR};
+use crate::model::{KEY_HEADER, Outcome, PADDING_HEADER};
+use crate::plan::{Harm, Profile, Protocol, Publishing, Queue, Role, User};
 use crate::report::{Checked, violation};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The header of a frame that is answered with [`Event::Done`].
 const ANSWERED: &str = "receipt:done\n";
-/// The subscription whose messages the client ignores.
-const LISTENER: &str = "listener";
 const IN_TRANSACTION: &str = "transaction:t\n";
 
 pub struct Stomp {
@@ -35,6 +29,20 @@ fn destination((exchange, key): (&str, &str)) -> String {
         other => format!("exchange/{other}"),
     };
     format!("destination:/{kind}/{}\n", utf8_percent_encode(key, NON_ALPHANUMERIC))
+}
+
+/// The headers with which a client subscribes to a queue.
+fn source(queue: &Queue) -> String {
+    let Some(pattern) = queue.pattern.as_ref().filter(|_| queue.role == Role::Subscription(Protocol::Stomp))
+    else {
+        return destination(("", &queue.name));
+    };
+    let lifetime = if queue.is_auto_delete { "" } else { "durable:true\nauto-delete:false\n" };
+    destination(("amq.topic", pattern)) + &format!("x-queue-name:{}\n{lifetime}", escape(&queue.name))
+}
+
+fn escape(text: &str) -> String {
+    text.replace('\\', r"\\").replace('\n', r"\n").replace(':', r"\c")
 }
 
 fn malformed<T>(head: &str) -> Checked<T> {
@@ -103,16 +111,17 @@ impl Codec for Stomp {
         match command {
             Command::Heartbeat => output.push(b'\n'),
             Command::Publish { number, message, route, body } => {
-                let (key, persistent, length) = (message.key, message.is_persistent, body.len());
-                let mut headers = destination(route)
-                    + &format!(
-                        "{KEY_HEADER}:{key}\n{ID_HEADER}:{key}\npersistent:{persistent}\ncontent-length:{length}\n"
-                    );
+                let (persistent, length) = (message.is_persistent, body.len());
+                let mut headers =
+                    destination(route) + &format!("persistent:{persistent}\ncontent-length:{length}\n");
+                headers.extend(
+                    message
+                        .headers()
+                        .iter()
+                        .map(|(name, value)| format!("{}:{}\n", escape(name), escape(value))),
+                );
                 headers.extend(message.time_to_live.map(|time| format!("expiration:{time}\n")));
                 headers.extend(message.user_id.iter().map(|user| format!("user-id:{user}\n")));
-                if message.padding > 0 {
-                    headers += &format!("{PADDING_HEADER}:{}\n", content::padding(message.padding));
-                }
                 if message.priority > 0 {
                     headers += &format!("priority:{}\n", message.priority);
                 }
@@ -147,12 +156,24 @@ impl Codec for Stomp {
                 let mode = if acknowledges { "client-individual" } else { "auto" };
                 let mut headers = format!("id:{consumer}\nack:{mode}\nprefetch-count:{prefetch}\n{ANSWERED}");
                 headers.extend(is_selective.then(|| format!("selector:{SELECTOR}\n")));
-                write("SUBSCRIBE", &(destination(("", queue)) + &headers), &[], output);
+                write("SUBSCRIBE", &(source(queue) + &headers), &[], output);
             }
-            Command::Listen { is_selective } => {
-                let mut headers = format!("{}id:{LISTENER}\n{ANSWERED}", destination(("amq.topic", "#")));
+            Command::Tamper(queue, harm) => {
+                let topic = destination(("amq.topic", queue.pattern.as_deref().unwrap_or_default()));
+                let headers = format!(
+                    "{topic}id:0\nx-queue-name:{}\ndurable:true\nauto-delete:false\n",
+                    escape(&queue.name)
+                );
+                write(if harm == Harm::Empty { "SUBSCRIBE" } else { "UNSUBSCRIBE" }, &headers, &[], output);
+            }
+            Command::Listen { subscriptions, is_selective } => {
+                let mut headers = destination(("amq.topic", "#"));
                 headers.extend(is_selective.then(|| format!("selector:{SELECTOR}\n")));
-                write("SUBSCRIBE", &headers, &[], output);
+                (0..subscriptions)
+                    .for_each(|id| write("SUBSCRIBE", &format!("{headers}id:{id}\n"), &[], output));
+            }
+            Command::Cancel(consumer) => {
+                write("UNSUBSCRIBE", &format!("id:{consumer}\n{ANSWERED}"), &[], output)
             }
             Command::Commit => self.end("COMMIT", output),
             Command::Rollback => self.end("ABORT", output),
@@ -179,7 +200,6 @@ impl Codec for Stomp {
         let Some(length) = length.filter(|length| *length < rest.len()) else { return Ok(0) };
         match event(&head, &rest[..length]).filter(|_| rest[length] == 0) {
             Some(event) => events.push(event),
-            None if header(&head, "subscription") == Some(LISTENER) => {}
             None => return malformed(&head),
         }
         Ok(end + 2 + length + 1)

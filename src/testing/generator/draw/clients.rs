@@ -2,23 +2,51 @@
 
 use super::Focus;
 use super::steps::Drawer;
-use crate::plan::{Batch, MIB, Protocol, Settling, Start, Step};
+use crate::plan::{Batch, Listeners, MIB, Profile, Protocol, Publishing, Settling, Start, Step};
 
 /// The first one matches every pattern.
 const TOPICS: [&str; 4] = ["a.b", "a.b", "a", "x.b"];
 /// A header of this size fits into every protocol.
 const LARGE_HEADER: u64 = 30_000;
+/// What one batch may make its listeners get, in messages and in bytes.
+const MOST_COPIES: u64 = 30_000;
+const MOST_BYTES: u64 = 1_000 * MIB;
+/// Headers that the broker uses itself or that need escaping, with values that it does not expect.
+const ODD_HEADERS: [(&str, &str); 16] = [
+    ("$serde_json::private::RawValue", "{"),
+    ("a:b\\c", "line\nbreak:"),
+    ("CC", "a.b"),
+    ("traceparent", "00-invalid"),
+    ("x-bridge-reason", "none"),
+    ("x-death", "dead.0"),
+    ("x-death", "orders"),
+    ("x-delivery-count", "99"),
+    ("x-first-death-queue", "dead.0"),
+    ("x-last-death-reason", "expired"),
+    ("x-moved-from", "dead.0"),
+    ("x-mqtt-properties", "invalid"),
+    ("x-qpid.trace", "a,b"),
+    ("x-received-from", "other"),
+    ("x-reply-to-topic", "#"),
+    ("x-stream-offset", "7"),
+];
 
 impl Drawer {
     pub(super) fn batch(&mut self, client: usize, count: u64, size: u64) -> Batch {
-        let count = count.min(self.bytes_left / size);
+        let count = count
+            .min(self.bytes_left / size)
+            .min(MOST_COPIES / self.fan_out)
+            .min(MOST_BYTES / self.fan_out / size + 1);
         self.bytes_left -= count * size;
         let mut queues = vec![self.work_queue()];
         let others = self.pick(&[0, 0, 1, 2, 4]);
         queues.extend((0..others).map(|_| self.random.below(self.work_queues as u64) as usize));
         let has_bindings = self.plan.queues.iter().any(|queue| queue.pattern.is_some());
+        let is_fanned_out = self.plan.queues[0].copies > 0
+            || !self.subscriptions().is_empty()
+            || self.mix.focuses.contains(&Focus::Neighbours);
         let is_mqtt = self.plan.clients[client].protocol == Protocol::Mqtt;
-        let has_topic = is_mqtt || (has_bindings && self.random.one_in(2));
+        let has_topic = is_mqtt || (has_bindings && !self.random.one_in(if is_fanned_out { 8 } else { 2 }));
         let delay = self.pick(self.delays);
         // The same bytes may be in headers, which some accounts could overlook.
         let padding = if (5_000..=50_000).contains(&size) && self.random.one_in(4) {
@@ -37,6 +65,11 @@ impl Drawer {
             count,
             size: size - padding,
             padding,
+            odd_header: self
+                .random
+                .one_in(8)
+                .then(|| self.pick(&ODD_HEADERS))
+                .map(|(name, value)| (name.to_owned(), value.to_owned())),
             has_priorities: self.random.one_in(3),
             is_persistent: !self.random.one_in(if delay > 0 { 2 } else { 4 }),
             delay,
@@ -44,6 +77,7 @@ impl Drawer {
             is_retained,
             is_spread,
             is_paced: false,
+            closes: self.plan.clients[client].publishing == Publishing::Plain && self.random.one_in(5),
             time_to_live: self.pick(self.lives),
             keys: if count > 1_000 { 0 } else { self.pick(&[0, if compares_keys { 3 } else { 0 }, 3]) },
             is_forged: !is_mqtt && self.mix.focuses.contains(&Focus::Access) && self.random.one_in(6),
@@ -120,7 +154,15 @@ impl Drawer {
 
     pub(super) fn end_transaction(&mut self) -> Step {
         let client = self.client();
-        if self.random.one_in(4) { Step::Rollback { client } } else { Step::Commit { client } }
+        if self.random.one_in(4) { Step::Rollback { client } } else { self.commit(client) }
+    }
+
+    pub(super) fn commit(&mut self, client: usize) -> Step {
+        if self.plan.clients[client].has_branches() && self.random.one_in(2) {
+            Step::Prepare { client }
+        } else {
+            Step::Commit { client }
+        }
     }
 
     pub(super) fn consume_as(&mut self, client: usize, queue: usize, settling: Settling) -> Step {
@@ -201,7 +243,33 @@ impl Drawer {
     }
 
     pub(super) fn listen(&mut self) -> Step {
-        Step::Listen { node: self.node(), is_selective: self.random.one_in(2) }
+        use Protocol::*;
+        let shapes = [(1, 1), (1, 1), (12, 1), (150, 1), (150, 1), (1_500, 0), (2, 100), (10, 400)];
+        let (connections, subscriptions) =
+            self.pick(&shapes[..if self.mix.focuses.contains(&Focus::Neighbours) { 8 } else { 2 }]);
+        // The work of a plan grows with the copies of its messages.
+        self.fan_out += connections * subscriptions;
+        Step::Listen(Listeners {
+            node: self.node(),
+            protocol: self.pick(&[Amqp091, Amqp010, Amqp10, Mqtt, Mqtt, Stomp, Stomp]),
+            connections,
+            subscriptions,
+            is_selective: self.random.one_in(2),
+            stalls: self.random.one_in(2),
+        })
+    }
+
+    /// A device publishes large retained messages.
+    pub(super) fn retain(&mut self) -> Step {
+        let (client, size) = (self.plan.clients.len(), self.pick(&[2_000, 100_000, 500_000]));
+        let (node, publishing) = (self.node(), self.pick(&[Publishing::Plain, Publishing::Confirms]));
+        self.plan.clients.push(Profile {
+            protocol: Protocol::Mqtt,
+            publishing,
+            ..Profile::administrator(node)
+        });
+        let batch = self.batch(client, (40 * MIB / size).min(2_000), size);
+        Step::Publish { client, batch: Batch { is_retained: true, ..batch } }
     }
 
     pub(super) fn stop_reading(&mut self) -> Step {

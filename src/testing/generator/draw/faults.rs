@@ -31,7 +31,7 @@ impl Drawer {
                 FailingMachine,
                 FailingMachine,
             ]);
-            faults.extend([BrokenLinks, WrongMtu, clock]);
+            faults.extend([BrokenLinks, Rebalance, WrongMtu, clock]);
         }
         Step::Fault { node: self.node(), fault: self.pick(&faults) }
     }

@@ -38,6 +38,7 @@ fn subset<T: Clone>(random: &mut Random, items: &[T]) -> Vec<T> {
 enum Focus {
     Access,
     Administration,
+    Bridges,
     DeadLetters,
     Deduplication,
     Delays,
@@ -50,9 +51,13 @@ enum Focus {
     LocalQueues,
     Memory,
     Mqtt,
+    /// Other applications hold many connections, subscriptions or requests.
+    Neighbours,
     /// The queue for dead letters returns them after its time to live.
     RetryLoop,
     Streams,
+    Subscriptions,
+    Transactions,
 }
 
 /// What the parts of a plan are drawn from.
@@ -77,28 +82,49 @@ pub fn plan(seed: u64) -> Plan {
     let mut all = [Focus::VARIANTS, &[Administration, Mqtt]].concat();
     // A plan without a cluster and without a shortage takes a seventh of the time.
     let is_light = random.one_in(3);
-    all.retain(|it| !is_light || !matches!(it, Disk | Failover | LocalQueues | Memory));
+    all.retain(|it| !is_light || !matches!(it, Disk | Failover | LocalQueues | Memory | Neighbours));
     // Dead letters meet all other areas.
     let mut focuses = vec![pick(&mut random, &all), pick(&mut random, &all), DeadLetters];
     focuses.truncate(pick(&mut random, &[0, 1, 1, 2, 2, 2, 3]));
     let chosen = focuses.clone();
     let has_any = |these: [Focus; 2]| these.iter().any(|it| focuses.contains(it));
     if has_any([FullTarget, RetryLoop])
-        || ((has_any([Access, LocalQueues]) || focuses.contains(&Deduplication)) && random.one_in(2))
+        || ((has_any([Access, LocalQueues]) || has_any([Bridges, Disk]) || focuses.contains(&Deduplication))
+            && random.one_in(2))
     {
         focuses.push(DeadLetters);
     }
     let mut mix = Mix { focuses, chosen, settings: Vec::new() };
     mix.settings = settings::enable(&mix, &mut random);
-    let is_often_cluster = [Access, Holding, Mqtt, Streams].iter().any(|it| mix.focuses.contains(it));
+    let is_often_cluster = [Access, Bridges, Disk, Holding, Mqtt, Streams, Subscriptions, Transactions]
+        .iter()
+        .any(|it| mix.focuses.contains(it));
     let is_cluster = mix.focuses.contains(&LocalQueues)
         || mix.has(Failover, if is_often_cluster { 3 } else { 8 }, &mut random);
     let nodes = if is_cluster && !is_light { 3 } else { 1 };
     let latency = (nodes > 1 && random.one_in(2)).then_some(20);
+    let disk_latency = random.one_in(3).then(|| pick(&mut random, &[3, 8]));
     // These are the smallest limits that the manual supports, and filling larger ones would only take longer.
-    let (memory_mib, volume_mib) = (if nodes == 1 { 64 } else { 128 }, 128);
+    let (memory_mib, volume_mib) = (if nodes == 1 { 64 } else { 128 }, pick(&mut random, &[128, 128, 135]));
+    // Some limits have a fixed size, which only a larger broker can reach.
+    let memory_mib = if mix.chosen == [Neighbours] && random.one_in(2) { 256 } else { memory_mib };
+    let is_unequal = nodes > 1 && mix.focuses.contains(&Disk) && !random.one_in(3);
+    let fullest = random.below(3) as usize;
+    let roomy_nodes = (0..nodes).filter(|it| is_unequal && *it != fullest).collect();
     let (queues, clients, steps) = Default::default();
-    let mut plan = Plan { seed, nodes, memory_mib, volume_mib, latency, bug: None, queues, clients, steps };
+    let mut plan = Plan {
+        seed,
+        nodes,
+        memory_mib,
+        volume_mib,
+        roomy_nodes,
+        latency,
+        disk_latency,
+        bug: None,
+        queues,
+        clients,
+        steps,
+    };
     topology::draw(&mut plan, &mix, &mut random);
     let uses_default_exchange = random.one_in(3);
     let mut plan = steps::draw(plan, mix, random);

@@ -3,10 +3,15 @@
 
 use super::Focus;
 use super::steps::Drawer;
-use crate::plan::{Action, Condition, Fault, Order, Protocol, Settling, Start, Step, User};
+use crate::plan::{
+    Action, Batch, Condition, Fault, MIB, Order, Profile, Protocol, Queue, Settling, Start, Step, User,
+};
 
 impl Drawer {
     pub(super) fn open(&mut self) {
+        for queue in self.subscriptions() {
+            self.subscribe(queue);
+        }
         if self.plan.queues[0].pattern.is_some() && self.random.one_in(10) {
             self.add(Self::listen);
         }
@@ -18,7 +23,7 @@ impl Drawer {
             self.begin_plainly();
         }
         if focuses.contains(&Focus::Disk) {
-            self.add(Self::fill_volume);
+            self.fill_disk();
         }
         if self.plan.queues.iter().any(|it| it.name == super::faults::CHURN) || self.random.one_in(5) {
             self.rebuild();
@@ -31,10 +36,26 @@ impl Drawer {
         match focus {
             Focus::Access => self.lose_access(),
             Focus::Administration => self.administer(),
+            Focus::Deduplication | Focus::DeadLetters
+                if self.plan.queues[0].arguments.contains_key("x-last-value-key") =>
+            {
+                self.retry_old_values();
+            }
+            Focus::Deduplication if self.dead_letter_queue(0).is_some() && self.random.one_in(2) => {
+                self.move_back_and_forth()
+            }
             Focus::Deduplication if self.random.one_in(3) => self.reuse_ids(),
             Focus::Deduplication if self.random.one_in(2) => self.repeat_ids(),
             Focus::DeadLetters | Focus::Deduplication => self.make_dead_letters(),
+            Focus::Delays if self.random.one_in(5) => self.await_due_messages(),
+            Focus::Delays if self.random.one_in(40) => self.schedule_many(),
             Focus::Delays => self.schedule(),
+            Focus::Bridges => {
+                self.add_all(&[Self::bridge, Self::publish]);
+                self.add_any(&[Self::bridge, Self::bridge, Self::fault, Self::operate]);
+            }
+            Focus::Neighbours => self.crowd_in(),
+            Focus::Subscriptions | Focus::Transactions => self.interrupt_publisher(),
             Focus::Failover => self.fail_under_traffic(),
             Focus::FullTarget if self.random.one_in(4) => self.refuse_results(),
             Focus::FullTarget => self.hold_dead_letters(),
@@ -111,6 +132,18 @@ impl Drawer {
         self.add_all(&[Self::publish, |it| it.work_as(Settling::Continue)]);
     }
 
+    /// Messages leave a queue that remembers their ids, and return to it.
+    fn move_back_and_forth(&mut self) {
+        self.add(Self::publish);
+        let (away, back) =
+            (self.pick(&[Action::Bridge, Action::Park]), self.pick(&[Action::Bridge, Action::Move]));
+        self.push_order(0, away);
+        self.push(Step::Wait(1_000));
+        self.push_order(0, Action::DeleteBridge);
+        self.push_order(self.dead_letter_queue(0).unwrap_or(0), back);
+        self.push(Step::Wait(1_000));
+    }
+
     /// The same ids come again, after the first messages have met some fate.
     fn repeat_ids(&mut self) {
         let publish = |it: &mut Self| it.publish_with(|batch| (batch.keys, batch.count) = (3, 5));
@@ -148,8 +181,9 @@ impl Drawer {
     }
 
     fn make_dead_letters(&mut self) {
-        match self.random.below(5) {
+        match self.random.below(6) {
             0 => self.add_all(&[Self::publish, Self::bridge, Self::wait, Self::bridge]),
+            5 => self.add_all(&[Self::publish, |it| it.order(0, Action::Park), Self::repair]),
             1 if let Some(removal) = self.remove_argument(0) => {
                 self.doom_messages(false);
                 let removal = self.pick(&[removal.clone(), removal, Action::DeleteExchange]);
@@ -220,6 +254,9 @@ impl Drawer {
             return self.add_any(&[Self::close, Self::crash, |it| it.order(0, Action::CloseConnections)]);
         }
         self.disturb();
+        if self.plan.queues[0].arguments.contains_key("x-consumer-timeout") {
+            self.push(Step::Wait(6_000));
+        }
         self.add_all(&[Self::publish, Self::settle]);
     }
 
@@ -234,6 +271,116 @@ impl Drawer {
         self.push(step);
         self.disturb();
         self.push(Step::Wait(7_000));
+    }
+
+    /// So many messages wait that their entries leave memory too.
+    fn schedule_many(&mut self) {
+        let (client, delay) = (self.plan.clients.len(), self.pick(&self.delays[2..]));
+        self.plan.clients.push(Profile::administrator(0));
+        let count = if self.plan.nodes == 1 && self.fan_out == 1 { 70_000 } else { 3_000 };
+        let batch = Batch { queues: vec![0], count, size: 8, delay, is_persistent: true, ..Batch::default() };
+        self.push(Step::Publish { client, batch });
+        self.disturb();
+    }
+
+    /// A consumer waits for delayed messages that cannot wait for it.
+    fn await_due_messages(&mut self) {
+        if !self.plan.queues[0].is_stream() {
+            self.plan.queues[0].arguments.insert("x-message-ttl".to_owned(), 0.into());
+        }
+        let (client, settling) = (self.plan.clients.len(), Settling::Acknowledge);
+        self.plan.clients.push(Profile::administrator(0));
+        self.push(Step::Consume { client, queue: 0, prefetch: 0, settling, is_selective: false });
+        let (client, is_paced) = (self.client(), self.random.one_in(2));
+        let batch = Batch { delay: 5_000, time_to_live: 0, is_paced, ..self.batch(client, 30, 8) };
+        self.push(Step::Publish { client, batch: batch.clone() });
+        // Other messages arrive while these become due.
+        self.plan.steps.push(Step::After(4_990));
+        self.push(Step::Publish {
+            client,
+            batch: Batch { delay: 0, is_held: false, is_paced: true, ..batch },
+        });
+        self.push(Step::Wait(3_000));
+    }
+
+    /// Dead letters return after their keys have got newer values.
+    fn retry_old_values(&mut self) {
+        let publish = |it: &mut Self| {
+            it.publish_with(|batch| (batch.keys, batch.count, batch.delay, batch.is_held) = (3, 9, 0, false))
+        };
+        self.add(publish);
+        self.reject();
+        self.add_all(&[publish, Self::repair]);
+    }
+
+    fn subscribe(&mut self, queue: usize) {
+        let (client, settling) =
+            (self.any_client(), self.pick(&[Settling::Acknowledge, Settling::Acknowledge, Settling::Never]));
+        let step = self.consume_as(client, queue, settling);
+        self.push(step);
+    }
+
+    fn interrupt_publisher(&mut self) {
+        // Something may happen between the publishes of a transaction and its commit.
+        let step = self.publish();
+        if let (Step::Publish { client, .. }, true) = (&step, self.random.one_in(2)) {
+            let commit = self.commit(*client);
+            self.plan.steps.push(step);
+            self.add_any(&[Self::operate, Self::configure, Self::fault, |it| it.order(0, Action::Delete)]);
+            return self.plan.steps.push(commit);
+        }
+        self.push(step);
+        self.random.one_in(3).then(|| self.add(Self::work));
+        self.disturb();
+        self.add_any(&[Self::publish, Self::consume]);
+    }
+
+    /// Other applications are there first, or come when there is a backlog.
+    fn crowd_in(&mut self) {
+        if self.random.one_in(3) {
+            let client = self.client();
+            let batch =
+                Batch { delay: 0, is_held: false, time_to_live: 0, ..self.batch(client, 24, 500_000) };
+            self.push(Step::Publish { client, batch });
+            return self.add(Self::neglect);
+        }
+        self.add(Self::listen);
+        self.add_any(&[Self::publish, Self::fill_memory, Self::retain, Self::retain]);
+    }
+
+    /// The volume fills with messages, or with their dead letters.
+    fn fill_disk(&mut self) {
+        let Some(target) = self.dead_letter_queue(0).filter(|_| !self.random.one_in(3)) else {
+            return self.add(Self::fill_volume);
+        };
+        if let Some(&node) = self.plan.roomy_nodes.first().filter(|_| !self.plan.queues[0].is_stream()) {
+            return self.overfill_other_nodes(node);
+        }
+        let is_small = self.plan.queues[target].copies > 0;
+        let mut step = if is_small { self.fill_memory() } else { self.fill_volume() };
+        if let Step::Publish { batch, .. } = &mut step {
+            (batch.time_to_live, batch.is_persistent) = (5_000, true);
+        }
+        self.push(step);
+        self.push(Step::Wait(6_000));
+    }
+
+    /// A roomy node has more dead letters than fit on the fullest one.
+    fn overfill_other_nodes(&mut self, node: usize) {
+        let (client, size) = (self.plan.clients.len(), self.pick(&[100_000, 1_000_000]));
+        self.plan.queues[0].node = node;
+        self.plan.queues[0].arguments.insert(Queue::GROUP_SIZE.to_owned(), 1.into());
+        self.plan.clients.push(Profile::administrator(node));
+        let count = std::mem::take(&mut self.bytes_left).min(self.plan.volume_mib * MIB) / size;
+        let batch = Batch {
+            queues: vec![0],
+            count,
+            size,
+            time_to_live: 5_000,
+            is_persistent: true,
+            ..Batch::default()
+        };
+        self.plan.steps.extend([Step::Publish { client, batch }, Step::Wait(8_000)]);
     }
 
     /// Clients may have begun before memory runs short.
@@ -262,6 +409,15 @@ impl Drawer {
                 ]);
             }
             0 => return self.add_all(&[Self::publish, Self::intrude, Self::intrude]),
+            5 => {
+                return self.add_all(&[
+                    Self::publish,
+                    Self::tamper,
+                    Self::tamper,
+                    Self::tamper,
+                    Self::publish,
+                ]);
+            }
             1 | 3 if self.dead_letter_queue(0).is_some() => {
                 self.plan.steps.extend([as_contractor(Action::Bridge), revocation, Step::Wait(3_000)]);
             }

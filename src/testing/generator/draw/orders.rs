@@ -2,7 +2,10 @@
 
 use super::settings;
 use super::steps::Drawer;
-use crate::plan::{Action, Condition, MIB, Order, Profile, Protocol, Revocation, Role, Settling, Step, User};
+use crate::plan::{
+    Action, Batch, Condition, Harm, MIB, Neglect, Order, Profile, Protocol, Revocation, Role, Settling, Step,
+    User,
+};
 use fairlead_kernel::settings::Setting;
 use serde_json::Value;
 
@@ -23,8 +26,14 @@ impl Drawer {
         let mut actions =
             vec![Purge, Purge, Delete, Delete, DeleteIf(condition), Pause, Resume, CloseConnections];
         actions.extend([Discard, DiscardKey, Deliver, Browse, Summary, Get, Take, Reject]);
+        let has_held = self.plan.batches().any(|it| it.is_held);
+        actions.extend([DeleteDelayedExchange, DeleteDelayedExchange].into_iter().filter(|_| has_held));
         let queue = &self.plan.queues[queue];
-        actions.extend([Bind, Unbind, Unbind].into_iter().filter(|_| queue.pattern.is_some()));
+        actions.extend(
+            [Bind, Unbind, Unbind]
+                .into_iter()
+                .filter(|_| queue.pattern.is_some() && queue.role != Role::Copies),
+        );
         actions.extend([Rewind, Rewind].into_iter().filter(|_| queue.is_stream()));
         actions
             .extend(std::iter::repeat_n(PurgeKey, 8).filter(|_| queue.arguments.contains_key("x-fair-key")));
@@ -45,6 +54,9 @@ impl Drawer {
         let is_other = |it: &Profile| it.user != User::Administrator && it.protocol != Protocol::Mqtt;
         match self.plan.clients.iter().position(is_other).filter(|_| self.random.one_in(2)) {
             Some(client) if self.random.one_in(3) => Step::Purge { client, queue },
+            Some(client) if self.random.one_in(2) => {
+                Step::Publish { client, batch: Batch::result(Some(queue)) }
+            }
             Some(client) => self.consume_as(client, queue, Settling::Acknowledge),
             None => {
                 let action = self.action(queue);
@@ -95,6 +107,9 @@ impl Drawer {
 
     pub(super) fn repair(&mut self) -> Step {
         let chain = self.chain();
+        if chain.len() > 1 && !self.is_opening && self.random.one_in(6) {
+            return self.order(chain[0], Action::Park);
+        }
         let (queue, action) = (
             self.pick(&chain[1.min(chain.len() - 1)..]),
             self.pick(&[Action::Retry, Action::Retry, Action::Move, Action::Move, Action::Edit]),
@@ -105,10 +120,12 @@ impl Drawer {
     pub(super) fn bridge(&mut self) -> Step {
         use Action::*;
         let chain = self.chain();
-        let queue = self.pick(&chain);
+        let copies =
+            self.plan.queues.iter().position(|it| it.role == Role::Copies).filter(|_| self.random.one_in(2));
+        let queue = copies.unwrap_or_else(|| self.pick(&chain));
         let creates =
             |it: &Step| matches!(it, Step::Administer(it) if it.action == Bridge && it.queue == queue);
-        let action = match self.plan.steps.iter().any(creates) {
+        let action = match self.plan.steps.iter().any(creates) || copies.is_some() {
             true => self.pick(&[PauseBridge, ResumeBridge, RestartBridge, DeleteBridge]),
             false => Bridge,
         };
@@ -134,6 +151,38 @@ impl Drawer {
         let kinds =
             [EmptyPatterns, EmptyReadPattern, EmptyTopicPatterns, DeletePermissions, DeleteUser, ReplaceUser];
         Step::Revoke(self.pick(&kinds))
+    }
+
+    /// A new client tries to harm a queue without the right to do so.
+    pub(super) fn tamper(&mut self) -> Step {
+        use Protocol::*;
+        let session = self
+            .plan
+            .queues
+            .iter()
+            .position(|it| it.role == Role::Session)
+            .filter(|_| !self.random.one_in(3));
+        let protocol =
+            self.pick(&[Amqp091, Amqp010, Amqp10, Stomp, if session.is_some() { Mqtt } else { Stomp }]);
+        let user = if session.is_some() && protocol != Mqtt {
+            User::Contractor
+        } else {
+            self.pick(&[User::Writer, User::Writer, User::Neighbour])
+        };
+        let (client, node) = (self.plan.clients.len(), self.node());
+        self.plan.clients.push(Profile { protocol, user, ..Profile::administrator(node) });
+        let harm = self.pick(&[Harm::Delete, Harm::Empty, Harm::Unbind]);
+        Step::Tamper { client, queue: session.unwrap_or_else(|| self.queue()), harm }
+    }
+
+    pub(super) fn sweep(&mut self) -> Step {
+        Step::Sweep { node: self.node(), queue: self.queue() }
+    }
+
+    pub(super) fn neglect(&mut self) -> Step {
+        let response = (Neglect::Response(self.queue()), 12);
+        let (part, count) = self.pick(&[(Neglect::Request, 300), (Neglect::Body, 40), response, response]);
+        Step::Neglect { node: self.node(), count, part }
     }
 
     pub(super) fn limit(&mut self) -> Step {

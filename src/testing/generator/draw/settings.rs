@@ -1,13 +1,12 @@
 //! Draws queue arguments and policy keys from the product's table of settings.
 
 use super::{Focus, Mix, pick};
+use crate::model::KEY_HEADER;
 use crate::plan::{Action, MIB, Order, Plan, Role, Settings, Step};
 use fairlead_journal::backend::simulated::Random;
 use fairlead_kernel::settings::{SETTINGS, Setting, Unit, Values};
 use serde_json::{Value, json};
 
-/// The header that every message has, for the settings that name one.
-pub const KEY_HEADER: &str = "key";
 pub const EXCHANGE: &str = "x-dead-letter-exchange";
 pub const ROUTING_KEY: &str = "x-dead-letter-routing-key";
 pub const DEAD_LETTER_KEY: &str = "dead";
@@ -93,6 +92,21 @@ pub(super) fn enable(mix: &Mix, random: &mut Random) -> Vec<&'static Setting> {
         enabled.extend(named(&[pick(random, &deaths)]).into_iter().filter(|_| !random.one_in(3)));
         enabled.extend(named(&["x-dead-letter-strategy"]).into_iter().filter(|_| random.one_in(2)));
     }
+    if mix.focuses.contains(&Focus::DeadLetters) && random.one_in(12) {
+        enabled.extend(named(&["x-last-value-key"]));
+    }
+    if (mix.focuses.contains(&Focus::Memory) || mix.focuses.contains(&Focus::Disk)) && random.one_in(2) {
+        // These change what a queue keeps in memory.
+        let kinds = [
+            "x-max-priority",
+            "x-last-value-key",
+            "x-group-key",
+            "x-fair-key",
+            "x-message-deduplication",
+            "x-delayed-retry-min",
+        ];
+        enabled.extend(named(&[pick(random, &kinds)]));
+    }
     if mix.focuses.contains(&Focus::Holding) {
         let kinds = [
             "x-delivery-limit",
@@ -126,7 +140,17 @@ pub(super) fn enable(mix: &Mix, random: &mut Random) -> Vec<&'static Setting> {
 pub fn for_dead_letters(queue: usize, random: &mut Random) -> Settings {
     let name = pick(
         random,
-        &["x-message-ttl", "x-message-ttl", "x-overflow", "x-overflow", "x-last-value-key", "x-max-priority"],
+        &[
+            "x-message-ttl",
+            "x-message-ttl",
+            "x-overflow",
+            "x-overflow",
+            "x-last-value-key",
+            "x-max-priority",
+            "x-deduplication-window",
+            "x-message-deduplication",
+            "x-fair-key",
+        ],
     );
     let used = with_prerequisites(&named(&[name, "x-dead-letter-exchange"]));
     used.iter().map(|setting| (setting.name.to_owned(), draw_value(setting, queue, random))).collect()

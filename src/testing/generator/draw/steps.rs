@@ -21,6 +21,8 @@ pub(super) struct Drawer {
     /// Whether all steps use the first queue.
     pub is_opening: bool,
     pub bytes_left: u64,
+    /// The number of queues beside its own that a message may reach, plus one.
+    pub fan_out: u64,
     /// The values from which messages get their delay, and their own time to live.
     pub delays: &'static [u64],
     pub lives: &'static [u64],
@@ -34,15 +36,31 @@ pub(super) struct Drawer {
 fn kinds_of(focus: Focus, is_cluster: bool) -> (u64, &'static [Kind]) {
     use Drawer as D;
     match focus {
-        Focus::Access => (10, &[D::revoke, D::operate, D::configure, D::post, D::intrude]),
+        Focus::Access => {
+            (10, &[D::revoke, D::operate, D::configure, D::post, D::intrude, D::sweep, D::tamper, D::tamper])
+        }
         Focus::Administration => (
             6,
-            &[D::configure, D::configure, D::operate, D::operate, D::limit, D::declare, D::post, D::restore],
+            &[
+                D::configure,
+                D::configure,
+                D::operate,
+                D::operate,
+                D::limit,
+                D::declare,
+                D::post,
+                D::restore,
+                D::sweep,
+            ],
         ),
+        Focus::Bridges => (60, &[D::bridge, D::bridge, D::operate, D::fault, D::wait]),
         Focus::Delays => (30, &[D::operate, D::wait, |_| Step::Count]),
         Focus::Failover if is_cluster => (2, &[D::fault, D::fault, D::heal]),
         Focus::Holding => (8, &[D::settle, D::settle, D::cancel, D::close]),
         Focus::Mqtt => (30, &[D::leave, D::roam, D::close, D::fault, D::limit]),
+        Focus::Neighbours => (60, &[D::listen, D::neglect, D::fill_memory, D::retain]),
+        Focus::Subscriptions => (60, &[D::consume, D::operate, D::configure, D::fault]),
+        Focus::Transactions => (30, &[D::end_transaction, D::work, D::operate, D::fault]),
         Focus::Streams => (30, &[D::consume, D::leave, D::close, D::cancel, D::wait]),
         Focus::Memory => (
             30,
@@ -100,11 +118,12 @@ pub(super) fn draw(plan: Plan, mix: Mix, mut random: Random) -> Plan {
     let has_lives = mix.has(Focus::DeadLetters, 4, &mut random) && (has_only_route || random.one_in(3));
     let settlings = {
         use Settling::*;
-        subset(&mut random, &[Acknowledge, Automatic, Automatic, RequeueOnce, Reject, Never, Mixed])
+        subset(&mut random, &[Acknowledge, Automatic, Automatic, RequeueOnce, Fail, Reject, Never, Mixed])
     };
     let delays: &[u64] = if has_delays { &[0, 0, 5_000, DAY] } else { &[0] };
     let lives: &[u64] = if has_lives { &[0, 1_000, 5_000, 5_000] } else { &[0] };
     let bytes_left = ((plan.volume_mib * MIB) as f64 * BUDGET) as u64;
+    let fan_out = 1 + plan.queues.iter().map(|it| it.copies).sum::<u64>();
     let work_queues = plan.queues.iter().take_while(|it| it.role == Role::Work).count();
     let mut drawer = Drawer {
         random,
@@ -112,6 +131,7 @@ pub(super) fn draw(plan: Plan, mix: Mix, mut random: Random) -> Plan {
         mix,
         kinds,
         bytes_left,
+        fan_out,
         delays,
         lives,
         settlings,
@@ -167,7 +187,7 @@ impl Drawer {
             }
             Step::Publish { client, .. } => (self.plan.clients[client].publishing
                 == Publishing::Transactions)
-                .then_some(Step::Commit { client }),
+                .then(|| self.commit(client)),
             _ => None,
         };
         self.plan.steps.push(step);
@@ -203,8 +223,20 @@ impl Drawer {
         std::iter::successors(Some(self.work_queue()), |it| self.dead_letter_queue(*it)).collect()
     }
 
-    /// Mostly a work queue, and otherwise one for its dead letters.
+    /// The queues of subscriptions, and those for the copies of a bridge.
+    pub(super) fn subscriptions(&self) -> Vec<usize> {
+        (0..self.plan.queues.len())
+            .filter(|it| matches!(self.plan.queues[*it].role, Role::Subscription(_) | Role::Copies))
+            .collect()
+    }
+
+    /// Mostly a work queue, and otherwise one for its dead letters or that of a subscription.
     pub(super) fn queue(&mut self) -> usize {
+        if let subscriptions @ [_, ..] = &self.subscriptions()[..]
+            && self.random.one_in(2)
+        {
+            return self.pick(subscriptions);
+        }
         let chain = self.chain();
         if self.random.one_in(3) { self.pick(&chain) } else { chain[0] }
     }

@@ -1,9 +1,9 @@
 //! The effects of an operator's actions. An action that is refused has none, and neither has a dry run.
 
 use super::queue::Promise;
-use super::{Certainty, Entry, Model, Removal, Status};
+use super::{Address, Certainty, Entry, Model, Removal, Status};
 use crate::os;
-use crate::plan::{Action, Condition, Order, User};
+use crate::plan::{Action, Condition, Order, Protocol, Role, User};
 use crate::report::record;
 
 const EXCHANGE: &str = "x-dead-letter-exchange";
@@ -67,13 +67,17 @@ impl Model {
         state.is_changing = true;
         match action {
             Action::Bind | Action::Unbind => self.doubt_binding(queue),
-            Action::Bridge => {
+            // The model lets these messages pass as those of a bridge do.
+            Action::Bridge | Action::Park => {
                 state.is_bridged = true;
-                state.has_other_bridge |= user != User::Contractor;
+                state.has_other_bridge |= user != User::Contractor || *action == Action::Park;
             }
+            Action::DeleteBridge if state.queue.role == Role::Copies => state.may_be_gone = true,
+            Action::ResumeBridge | Action::RestartBridge => state.buffered_since = None,
             Action::Get => state.gets += 1,
             Action::Replicate => state.is_moving = true,
             Action::Move => self.queues[source].was_moved = true,
+            Action::Pause => state.was_paused = true,
             Action::Resume => state.paused_since = None,
             Action::Rewind => state.acknowledged.clear(),
             Action::CloseConnections if user == User::Administrator => {
@@ -166,6 +170,14 @@ impl Model {
             }
             Action::DeleteIf(condition) if is_done => self.delete_if(*condition, &change),
             Action::Delete | Action::DeleteIf(_) => state.may_be_gone = true,
+            Action::PauseBridge if is_done => _ = state.buffered_since.get_or_insert(at),
+            Action::DeleteBridge => state.buffered_since = None,
+            Action::DeleteDelayedExchange => {
+                self.has_lost_delayed_exchange = true;
+                self.excuse(Entry::LOST_EXCHANGE, |_, message, _| {
+                    matches!(message.address, Address::Delayed(_))
+                });
+            }
             Action::Bind if is_done => state.is_bound = Certainty::Yes,
             Action::Unbind if is_done => state.is_bound = Certainty::No,
             Action::Pause if is_done => _ = state.paused_since.get_or_insert(messages),
@@ -201,6 +213,25 @@ impl Model {
         (state.may_be_gone, state.paused_since, state.promise) = (false, None, None);
         let has_route = state.queue.arguments.contains_key(EXCHANGE);
         self.change_route(queue, 0, has_route);
+    }
+
+    /// Notes that a client subscribes, which creates and binds the queue if that is necessary.
+    pub fn begin_subscription(&mut self, queue: usize) {
+        let state = &mut self.queues[queue];
+        // A subscription whose binding an operator has removed may be replaced.
+        state.may_be_gone |= state.is_declared && state.is_bound != Certainty::Yes;
+        if state.may_be_gone || !state.is_declared {
+            self.doubt_binding(queue);
+        }
+    }
+
+    pub fn end_subscription(&mut self, queue: usize, protocol: Protocol) {
+        let state = &mut self.queues[queue];
+        // The model does not know the name of the queue of a temporary MQTT session.
+        state.is_declared = protocol != Protocol::Mqtt || !state.queue.is_temporary();
+        if !state.is_changing {
+            state.is_bound = Certainty::Yes;
+        }
     }
 
     /// A conditional deletion has succeeded, so its condition must have held.

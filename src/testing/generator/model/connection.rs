@@ -2,6 +2,7 @@
 
 use crate::os;
 use crate::plan::{Profile, Settling, Start};
+use std::ops::Range;
 
 #[derive(Debug)]
 pub struct Connection {
@@ -17,6 +18,8 @@ pub struct Connection {
     pub has_published: bool,
     pub is_blocked: bool,
     pub leaked_channels: u64,
+    /// The number of its subscriptions whose messages it ignores, if it is a listener.
+    pub subscriptions: Option<u64>,
     pub consumers: Vec<Consumer>,
     /// The messages that it has published in its open transaction.
     pub uncommitted: Vec<usize>,
@@ -28,8 +31,11 @@ pub struct Connection {
 pub struct Consumer {
     pub queue: usize,
     pub settling: Settling,
-    /// Whether the broker has accepted it, and has not cancelled it.
-    pub is_active: bool,
+    pub asked_at: u64,
+    /// From when the broker has accepted it, until its client or the broker has cancelled it.
+    pub active: Range<u64>,
+    /// With 0, it has no limit.
+    pub prefetch: u16,
     pub is_selective: bool,
     /// Whether the broker must refuse it.
     pub is_forbidden: bool,
@@ -48,7 +54,30 @@ pub struct Reader {
 
 impl Consumer {
     pub fn new(queue: usize, settling: Settling, reader: Option<Reader>) -> Consumer {
-        Consumer { queue, settling, is_active: false, is_selective: false, is_forbidden: false, reader }
+        Consumer {
+            queue,
+            settling,
+            asked_at: os::now(),
+            active: 0..0,
+            prefetch: 1,
+            is_selective: false,
+            is_forbidden: false,
+            reader,
+        }
+    }
+
+    pub fn is_active(&self) -> bool {
+        self.active.end == u64::MAX
+    }
+
+    pub fn cancel(&mut self) {
+        self.active.end = self.active.end.min(os::now());
+    }
+
+    /// Whether it takes any message, and settles it at once.
+    pub fn keeps_up(&self) -> bool {
+        use Settling::*;
+        !self.is_selective && matches!(self.settling, Acknowledge | Automatic | RequeueOnce | Fail | Reject)
     }
 }
 
@@ -64,6 +93,7 @@ impl Connection {
             has_published: false,
             is_blocked: false,
             leaked_channels: 0,
+            subscriptions: None,
             // A stored session delivers without being asked.
             consumers: profile
                 .session

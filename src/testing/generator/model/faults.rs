@@ -46,14 +46,20 @@ impl Model {
             && self.faults.iter().all(|fault| fault.start > end || fault.end < delivery.at)
     }
 
+    /// Whether the clients of a working node notice no more than a pause of a queue.
+    pub fn fails_over(&self, queue: usize) -> bool {
+        let queue = &self.queues[queue].queue;
+        self.is_cluster && !self.has_stopped_groups && !queue.is_local() && !queue.is_auto_delete
+    }
+
     /// Whether only this node stores a queue, or one for its dead letters.
     pub fn depends_on(&self, queue: usize, node: usize) -> bool {
         let is_there = |it: usize| self.queues[it].queue.is_local() && self.queues[it].queue.node == node;
         !self.is_cluster || self.chain(queue).any(is_there)
     }
 
-    /// Notes that a node has lost what was only in its memory.
-    pub fn crash(&mut self, node: usize) {
+    /// Notes that a node has lost what was only in its memory. That includes the writes since this time.
+    pub fn crash(&mut self, node: usize, unwritten_since: u64) {
         self.has_crashed |= !self.is_cluster;
         let is_hit: Vec<_> = (0..self.queues.len()).map(|queue| self.depends_on(queue, node)).collect();
         // The queues for dead letters are classic ones.
@@ -67,7 +73,7 @@ impl Model {
             is_hit[queue] && !message.is_persistent && (!stores_all[queue] || message.delay > 0)
         });
         self.excuse("not confirmed before a crash", |_, message, queue| {
-            is_hit[queue] && message.status == Status::Unopposed
+            is_hit[queue] && message.status == Status::Unopposed && message.answered_at >= unwritten_since
         });
     }
 

@@ -1,5 +1,10 @@
 //! A message, and its entry in each queue.
 
+/// The header that every message has, for the settings that name one.
+pub const KEY_HEADER: &str = "key";
+pub const PADDING_HEADER: &str = "padding";
+const ID_HEADER: &str = "x-deduplication-header";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
     Queue(usize),
@@ -28,6 +33,7 @@ pub struct Message {
     pub address: Address,
     pub size: u64,
     pub padding: u64,
+    pub odd_header: Option<(String, String)>,
     pub priority: u8,
     pub user_id: Option<String>,
     pub key: u64,
@@ -38,6 +44,8 @@ pub struct Message {
     pub is_retained: bool,
     pub status: Status,
     pub confirmed_at: Option<u64>,
+    /// When its status has last changed.
+    pub answered_at: u64,
     /// The message for which a worker has published this one.
     pub job: Option<usize>,
     pub entries: Vec<Entry>,
@@ -65,6 +73,18 @@ impl Message {
     /// The bytes that its publisher has chosen.
     pub fn bytes(&self) -> u64 {
         self.size + self.padding
+    }
+
+    /// Its headers, except for its delay.
+    pub fn headers(&self) -> Vec<(&str, String)> {
+        let padding = (self.padding > 0).then(|| (PADDING_HEADER, "p".repeat(self.padding as usize)));
+        let odd = self.odd_header.iter().map(|(name, value)| (&**name, value.clone()));
+        [KEY_HEADER, ID_HEADER]
+            .map(|name| (name, self.key.to_string()))
+            .into_iter()
+            .chain(padding)
+            .chain(odd)
+            .collect()
     }
 
     /// Whether it is routed only when it is due.
@@ -109,6 +129,7 @@ pub struct Entry {
 }
 
 impl Entry {
+    pub const LOST_EXCHANGE: &str = "deleted with the delayed exchange";
     pub const REBOUND: &str = "published while a binding changed";
 
     pub fn new(queue: usize, excuse: Option<&'static str>) -> Entry {

@@ -16,7 +16,7 @@ mod rights;
 
 pub use changes::{Answer, LIMITS, Preview};
 pub use connection::{Connection, Consumer, Reader};
-pub use message::{Address, Delivery, Entry, Job, Message, Outcome, Status};
+pub use message::{Address, Delivery, Entry, Job, KEY_HEADER, Message, Outcome, PADDING_HEADER, Status};
 pub use queue::{Certainty, QueueState, Removal};
 pub use rights::{Revoked, Right};
 
@@ -48,14 +48,23 @@ pub struct Model {
     pub has_failed_over: bool,
     /// Whether the clock of a node has been wrong.
     pub has_wrong_clock: bool,
+    /// Whether a fault may have left a group without a leader for long.
+    pub has_stopped_groups: bool,
+    pub has_lost_delayed_exchange: bool,
     /// Whether the virtual host may have a limit on bytes.
     pub has_quota: bool,
+    /// Whether clients have left requests of the HTTP API unfinished.
+    pub has_neglected_requests: bool,
+    /// Whether a request of an operator has had no clear answer, so that it may take effect at any time.
+    pub has_unknown_change: bool,
     /// Whether the last queue has been drained.
     pub is_drained: bool,
     /// The times of the faults.
     pub faults: Vec<Range<u64>>,
     /// The messages of each commit that was sent.
     pub commits: Vec<Vec<usize>>,
+    /// The messages of the distributed transactions that are prepared, and wait for an operator.
+    pub prepared: Vec<usize>,
     /// The deliveries for which workers have published a result, and then an acknowledgement.
     pub jobs: Vec<Job>,
     /// Whether a backup has replaced the disk.
@@ -95,6 +104,16 @@ impl Model {
         std::iter::successors(Some(queue), |it| self.dead_letter_queue(*it))
     }
 
+    /// The most queues that store a message at one time.
+    pub fn copies(&self, entry: &Entry) -> u64 {
+        1 + self.chain(entry.queue).map(|it| self.queues[it].queue.copies).sum::<u64>()
+    }
+
+    /// Whether several queues store a message.
+    pub fn is_shared(&self, message: &Message) -> bool {
+        message.entries.iter().map(|it| self.copies(it)).sum::<u64>() > 1
+    }
+
     /// The exchange and the routing key of an address.
     pub fn route<'a>(&'a self, address: &'a Address) -> (&'static str, &'a str) {
         match address {
@@ -125,11 +144,13 @@ impl Model {
                 _ => Certainty::No,
             };
             let excuse = (is_routed == Certainty::Maybe).then_some(Entry::REBOUND);
+            let is_lost = self.has_lost_delayed_exchange && matches!(address, Address::Delayed(_));
+            let excuse = excuse.or(is_lost.then_some(Entry::LOST_EXCHANGE));
             (is_routed != Certainty::No).then(|| Entry::new(queue, excuse))
         });
         let entries = entries.collect();
         let batch = if is_mqtt_3 {
-            &Batch { padding: 0, delay: 0, time_to_live: 0, keys: 0, ..batch.clone() }
+            &Batch { padding: 0, odd_header: None, delay: 0, time_to_live: 0, keys: 0, ..batch.clone() }
         } else {
             batch
         };
@@ -139,6 +160,7 @@ impl Model {
             address,
             size: batch.size,
             padding: batch.padding,
+            odd_header: batch.odd_header.clone(),
             user_id: batch.is_forged.then(|| format!("{}@example.com", user.name())),
             priority: if batch.has_priorities && protocol != Protocol::Mqtt {
                 (number % 10) as u8
@@ -156,6 +178,7 @@ impl Model {
             time_to_live: (batch.time_to_live > 0).then_some(batch.time_to_live),
             is_retained: batch.is_retained,
             confirmed_at: None,
+            answered_at: now,
             status,
             job: None,
             entries,
@@ -166,6 +189,7 @@ impl Model {
     pub fn set_status(&mut self, numbers: &[usize], status: Status) {
         for number in numbers {
             self.messages[*number].accept(status);
+            self.messages[*number].answered_at = os::now();
             self.messages[*number].confirmed_at = (status == Status::Confirmed).then(os::now);
         }
     }
@@ -232,6 +256,7 @@ impl Model {
     fn note_purged(&mut self, queue: usize, ready: &[usize]) {
         if self.all_consumers(queue).next().is_none()
             && !self.queues[queue].is_stream()
+            && !self.queues[queue].is_bridged
             && self.dead_letter_queue(queue).is_none()
         {
             for number in ready {
@@ -290,7 +315,7 @@ impl Model {
     /// The consumers of a queue that are certainly there, with their connections.
     pub fn consumers(&self, queue: usize) -> impl Iterator<Item = (usize, &Consumer)> {
         self.all_consumers(queue)
-            .filter(|(number, it)| it.is_active && !self.connections[*number].is_doubtful())
+            .filter(|(number, it)| it.is_active() && !self.connections[*number].is_doubtful())
     }
 
     /// Whether a queue has a consumer that will stay, unless a step or a fault ends it.
@@ -316,9 +341,12 @@ impl Model {
             }
             // The broker ends a consumer for a timeout before its client knows.
             let is_used = self.consumers(number).next().is_some() && !state.may_time_out();
+            let has_begun = |(connection, it): (usize, &Consumer)| {
+                !it.active.is_empty() || self.connections[connection].is_doubtful()
+            };
             let is_left = is_auto_delete
                 && (!is_used || state.is_moving)
-                && (state.is_bridged || self.all_consumers(number).next().is_some());
+                && (state.is_bridged || self.all_consumers(number).any(has_begun));
             let state = &mut self.queues[number];
             if is_used {
                 state.last_used = now;

@@ -54,6 +54,8 @@ pub struct QueueState {
     pub routed_since: Option<usize>,
     /// The first message that was published after the queue was paused.
     pub paused_since: Option<usize>,
+    /// Whether an operator may have paused it at any time.
+    pub was_paused: bool,
     /// How often its dead letters were sent back.
     pub retries: usize,
     /// Whether an operator may have moved messages into it.
@@ -68,6 +70,8 @@ pub struct QueueState {
     pub has_other_bridge: bool,
     /// Whether a bridge may have moved its messages to the queue for its dead letters.
     pub is_bridged: bool,
+    /// Since when its bridge has certainly been paused.
+    pub buffered_since: Option<u64>,
     /// The messages of a stream by their offsets.
     pub offsets: BTreeMap<u64, usize>,
     /// The highest offset that a stream may have stored for its named readers.
@@ -102,6 +106,7 @@ impl QueueState {
             is_bound: Certainty::No,
             routed_since: has_route.then_some(0),
             paused_since: None,
+            was_paused: false,
             retries: 0,
             was_moved: false,
             is_moving: false,
@@ -109,6 +114,7 @@ impl QueueState {
             has_unseen_rejections: false,
             has_other_bridge: false,
             is_bridged: false,
+            buffered_since: None,
             offsets: BTreeMap::new(),
             stored_offset: 0,
             acknowledged: Vec::new(),
@@ -162,6 +168,21 @@ impl QueueState {
     /// Whether nothing that the plan does to it ends its consumers.
     pub fn keeps_consumers(&self) -> bool {
         !self.may_have_gone() && !self.may_time_out() && !self.is_moving && !self.is_changing
+    }
+
+    /// Whether it delivers each ready message to any consumer that has credit.
+    pub fn delivers_freely(&self) -> bool {
+        const GATES: [&str; 5] = [
+            "x-max-delivery-rate",
+            "x-max-unacked",
+            "x-max-unacked-per-key",
+            "x-group-key",
+            "x-single-active-consumer",
+        ];
+        self.keeps_consumers()
+            && !self.was_paused
+            && !self.is_stream()
+            && !GATES.iter().any(|name| self.has(name))
     }
 
     pub fn may_drop_head(&self) -> bool {

@@ -49,6 +49,7 @@ impl Model {
 
     pub fn forbids_publish(&self, user: User, address: &Address) -> bool {
         self.denies(user, Right::Write)
+            || matches!(address, Address::Queue(queue) if self.is_reserved(user, *queue))
             || (matches!(address, Address::Topic(_)) && self.denies(user, Right::Topics))
     }
 
@@ -58,9 +59,10 @@ impl Model {
         self.denied_since(user, Right::Read).or(by_topics).map(|(first, _)| first)
     }
 
-    /// Only its MQTT client and an administrator may use the queue of a session.
+    /// Only its MQTT client and an administrator may use the queue of a session or of a shared subscription.
     pub fn is_reserved(&self, user: User, queue: usize) -> bool {
-        self.queues[queue].queue.role == Role::Session && user != User::Administrator
+        let queue = &self.queues[queue].queue;
+        (queue.role == Role::Session || queue.is_shared_by_mqtt()) && user != User::Administrator
     }
 
     pub fn forbids_taking(&self, user: User, queue: usize) -> bool {

@@ -4,8 +4,7 @@
 use crate::client::Task;
 use crate::model::{Model, Right};
 use crate::plan::{Action, Order, Profile, Revocation, User};
-use crate::report::{Checked, record, violation};
-use crate::world::World;
+use crate::report::{Checked, violation};
 
 pub fn check_success(task: &Task, is_forbidden: bool) -> Checked {
     if is_forbidden {
@@ -38,7 +37,7 @@ fn is_permitted_to_contractor(model: &Model, action: &Action) -> Option<bool> {
         _ if revoked.known_since.is_none() => None,
         _ if is_whole => Some(false),
         Bind => Some(false),
-        Retry | Move | Edit | Deliver | Unbind if revoked.kind.takes(Right::Read) => Some(false),
+        Retry | Move | Park | Edit | Deliver | Unbind if revoked.kind.takes(Right::Read) => Some(false),
         _ if only_reads(action) => Some(!revoked.kind.takes(Right::Read)),
         _ => None,
     }
@@ -46,8 +45,10 @@ fn is_permitted_to_contractor(model: &Model, action: &Action) -> Option<bool> {
 
 fn is_permitted(model: &Model, Order { user, queue, action, .. }: &Order) -> Option<bool> {
     use Action::*;
-    let may_be_reserved =
-        !matches!(action, Browse | Summary | SetPolicy { .. } | Overrule(_) | DeletePolicy { .. });
+    let may_be_reserved = !matches!(
+        action,
+        Browse | Summary | SetPolicy { .. } | Overrule(_) | DeletePolicy { .. } | DeleteDelayedExchange
+    );
     match (user, action) {
         (User::Administrator, _) => Some(true),
         _ if may_be_reserved && model.is_reserved(*user, *queue) => Some(false),
@@ -67,33 +68,6 @@ pub fn check_action(model: &Model, order: &Order, status: u16) -> Checked {
         (500, _) => violation("progress: an action causes an internal error", detail),
         _ => Ok(()),
     }
-}
-
-/// No list shows the queues of the plan to the user of another virtual host.
-pub fn check_isolation(world: &mut World) -> Checked {
-    const LISTS: [&str; 9] = [
-        "queues",
-        "bindings",
-        "consumers",
-        "policies",
-        "operator-policies",
-        "bridges",
-        "findings",
-        "discards",
-        "overview",
-    ];
-    if world.is_rabbitmq || !world.plan.clients.iter().any(|it| it.user != User::Administrator) {
-        return Ok(());
-    }
-    for path in LISTS.map(str::to_owned).into_iter().chain(LISTS.map(|list| format!("{list}/%2F"))) {
-        let (status, body) =
-            world.http_as(User::Neighbour, world.healthy_node(), &format!("GET /api/{path}"), "")?;
-        let body = String::from_utf8_lossy(&body);
-        if status == 200 && world.plan.queues.iter().any(|it| body.contains(&format!("{:?}", it.name))) {
-            record("access: a list shows a queue of another virtual host", path);
-        }
-    }
-    Ok(())
 }
 
 pub fn check_delivery(model: &Model, profile: Profile, message: usize) -> Checked {

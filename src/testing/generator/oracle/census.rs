@@ -1,10 +1,11 @@
 //! Census: without faults, the broker reports as many messages in each queue as the model expects now. The two bounds are
 //! equal unless the manual leaves something open, such as which consumer was faster than an expiry.
 
+use super::definitions;
 use super::reasons::Reasons;
 use crate::client::Client;
-use crate::model::{Entry, Message, Model, Outcome, Status, TOLERANCE};
-use crate::plan::{Role, Step};
+use crate::model::{Address, Entry, Message, Model, Outcome, Status, TOLERANCE};
+use crate::plan::{DELAYED_EXCHANGE, Fault, Role, Step};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
 use serde_json::Value;
@@ -64,6 +65,7 @@ fn least_delayed(model: &Model, queue: usize, now: u64) -> u64 {
         now + TOLERANCE < message.sent_at + message.delay
             && message.status.is_accepted()
             && !message.is_held()
+            && (message.status == Status::Confirmed || model.is_undisturbed())
             && reasons.discard(*number, message, entry).is_none()
     };
     if reasons.state.may_have_gone() { 0 } else { model.entries(queue).filter(waits).count() as u64 }
@@ -77,7 +79,9 @@ pub fn check(world: &mut World) -> Checked {
     let end = world.now() + UPDATED_AFTER;
     let is_counted = |queue: &usize| {
         let state = &world.model.queues[*queue];
-        matches!(state.queue.role, Role::Work | Role::Session) && !state.is_bridged && !state.is_stream()
+        matches!(state.queue.role, Role::Work | Role::Session | Role::Subscription(_))
+            && !state.is_bridged
+            && !state.is_stream()
     };
     let mut open: Vec<usize> = (0..world.model.queues.len()).filter(is_counted).collect();
     loop {
@@ -113,6 +117,78 @@ pub fn check(world: &mut World) -> Checked {
     }
 }
 
+/// Messages that are due after the plan are still waiting, whatever has happened to their queues.
+pub fn check_scheduled(world: &mut World) -> Checked {
+    let end = world.now() + UPDATED_AFTER;
+    while world.model.messages.iter().any(|it| world.now() < it.sent_at + it.delay)
+        && !world.model.has_wrong_clock
+    {
+        let listed: Vec<Value> =
+            world.get(world.healthy_node(), "/api/queues?columns=name,messages_delayed")?;
+        let (model, now) = (&world.model, world.now());
+        let is_held = |it: &&Message| {
+            matches!(it.address, Address::Delayed(_))
+                && it.status == Status::Confirmed
+                && now + TOLERANCE < it.sent_at + it.delay
+                && it.entries.iter().any(|it| it.excuse.is_none())
+        };
+        let holder =
+            (format!("amq.delayed.{DELAYED_EXCHANGE}"), model.messages.iter().filter(is_held).count() as u64);
+        let queues = model
+            .queues
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.is_declared && !it.is_stream() && it.queue.role != Role::Copies);
+        let mut expected =
+            queues.map(|(at, it)| (it.queue.name.clone(), least_delayed(model, at, now))).chain([holder]);
+        let found = |name: &str| listed.iter().find(|it| it["name"] == name)?["messages_delayed"].as_u64();
+        let Some((name, least)) = expected.find(|(name, least)| found(name).unwrap_or(0) < *least) else {
+            break;
+        };
+        if now > end {
+            record(
+                "fate: a scheduled message is lost",
+                format_args!("{:?} in {name}, not {least}", found(&name)),
+            );
+            break;
+        }
+        world.run_until(500, |_| false)?;
+    }
+    Ok(())
+}
+
+/// A drained broker starts again from all that the plan has stored, and no message has returned.
+pub fn check_after_outage(world: &mut World) -> Checked {
+    let total = |world: &mut World| {
+        let listed: Vec<Value> =
+            world.get(0, "/api/queues?columns=messages,messages_delayed,messages_dlx")?;
+        Ok(listed
+            .iter()
+            .filter_map(Value::as_object)
+            .flatten()
+            .filter_map(|(_, it)| it.as_u64())
+            .sum::<u64>())
+    };
+    // In a cluster, this costs as much as a short plan.
+    let is_drawn = !world.model.is_cluster || world.plan.seed.is_multiple_of(4);
+    if !is_drawn || !world.is_simulated || world.has_lost_replicas {
+        return Ok(());
+    }
+    // The wills of the last clients would arrive later.
+    let has_wills = world.plan.clients.iter().any(|it| it.has_will);
+    world.run_until(2 * TOLERANCE, |_| false)?;
+    let was_empty = total(world)? == 0 && !has_wills;
+    definitions::remember(world)?;
+    world.begin_fault(0, Fault::Outage)?;
+    world.run_until(if world.model.is_cluster { 3 * TOLERANCE } else { 0 }, |_| false)?;
+    if let returned @ 1.. = total(world)?
+        && was_empty
+    {
+        record("fate: messages return to drained queues after an outage", returned);
+    }
+    Ok(())
+}
+
 /// The queue of a topic subscription keeps nothing for a subscriber that reads, not even what its selector refuses.
 pub fn check_subscriptions(world: &mut World) -> Checked {
     let is_growing = |queue: &Value| {
@@ -120,7 +196,7 @@ pub fn check_subscriptions(world: &mut World) -> Checked {
             && queue["messages"].as_u64() > Some(0)
     };
     let end = world.now() + UPDATED_AFTER;
-    while world.plan.steps.iter().any(|it| matches!(it, Step::Listen { .. }))
+    while world.plan.steps.iter().any(|it| matches!(it, Step::Listen(_)))
         && let listed = world.get::<Vec<Value>>(world.healthy_node(), "/api/queues?columns=name,messages")?
         && let Some(queue) = listed.iter().find(|it| is_growing(it))
     {

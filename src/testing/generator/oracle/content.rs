@@ -38,11 +38,6 @@ pub fn check_key(model: &Model, number: usize, (connection, consumer): (usize, u
     }
 }
 
-/// The value of a message's header `padding`.
-pub fn padding(bytes: u64) -> String {
-    "p".repeat(bytes as usize)
-}
-
 /// No protocol, queue or operator changes these.
 pub fn check_properties(model: &Model, number: usize, found: &Properties) {
     let message = &model.messages[number];

@@ -1,9 +1,9 @@
 //! Fate: each accepted message is held, consumed, or discarded for a reason that the user chose. Each duplicate has a cause.
 
-use super::jobs;
 use super::reasons::Reasons;
+use super::{effects, jobs};
 use crate::model::{Delivery, Entry, Message, Model, Outcome, QueueState, Status, TOLERANCE};
-use crate::plan::{Publishing, Revocation};
+use crate::plan::{Publishing, Revocation, Role};
 use crate::report::{reach, record};
 use serde_json::Value;
 
@@ -16,6 +16,9 @@ pub fn check_delivery(model: &Model, number: usize, queue: usize, now: u64) {
     if now + TOLERANCE < sent_at + delay && !model.queues[model.source(queue)].is_stream() {
         let cause = if model.has_wrong_clock { " by a wrong clock" } else { "" };
         record(format!("fate: a delay ends early{cause}"), detail);
+    }
+    if model.prepared.contains(&number) {
+        record("fate: a message is delivered before the commit of its branch", detail);
     }
     if model.queues[queue].paused_since.is_some_and(|first| number >= first) {
         record("fate: a paused queue delivers", detail);
@@ -194,11 +197,15 @@ fn explain(
     }
     let may_be_early = model.has_wrong_clock
         && chain.iter().any(|it| it.state.has("x-message-ttl") || message.time_to_live.is_some());
+    let is_full_or_down =
+        chain[0].may_refuse_for_good() || (model.has_failed_over && !model.fails_over(entry.queue));
     let is_late = model.has_wrong_clock && message.delay > 0;
     Err(if is_late {
         "fate: a delay does not end by a wrong clock"
     } else if may_be_early {
         EARLY_EXPIRY
+    } else if message.is_retained && message.delay > 0 && is_full_or_down {
+        "fate: a delayed retained message misses a queue that is full or down"
     } else if chain[0].is_bridge_forbidden(message) {
         describe_forbidden_bridge(model)
     } else {
@@ -208,6 +215,7 @@ fn explain(
 
 fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
     let chain = Reasons::for_chain(model, queue, now);
+    effects::check_deduplication(&chain[0]);
     // Otherwise an entry may also have ended in a later queue.
     let (mut losses, is_plain) = (
         Losses::default(),
@@ -216,6 +224,7 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
     let may_lack_route = |it: &QueueState| it.routed_since.is_none() || model.has_retry_loop(queue);
     let may_wait = chain.iter().any(|Reasons { state, .. }| {
         state.may_never_accept()
+            || state.queue.role == Role::Copies
             || (state.had("x-dead-letter-strategy", "at-least-once") && may_lack_route(state))
     });
     let promised = model.queues[queue].promise.map_or(0, |promise| promise.messages);

@@ -3,16 +3,25 @@
 
 use crate::client::Client;
 use crate::model::{Entry, Message};
-use crate::plan::{MIB, Role};
+use crate::plan::{MIB, Neglect, Role, Step};
 use crate::report::{Checked, record, violation};
 use crate::world::World;
 
 /// About what a channel takes.
 const CHANNEL_BYTES: u64 = 500;
 const CROWD: usize = 20;
+const BURST: usize = 1_000;
 /// The holders that keep nothing for an idle broker.
-const TRANSIENT: [&str; 6] =
-    ["arriving", "transactions", "session_replay", "deliveries", "forwarding", "bridges"];
+const TRANSIENT: [&str; 8] = [
+    "http",
+    "departures",
+    "arriving",
+    "transactions",
+    "session_replay",
+    "deliveries",
+    "forwarding",
+    "bridges",
+];
 /// Milliseconds within which a broker releases what its clients have left.
 const RELEASED_AFTER: u64 = 30_000;
 
@@ -30,7 +39,19 @@ fn describe(world: &World, node: usize, limit: u64) -> &'static str {
     let is_opening = world.clients.iter().any(Client::is_opening_channels);
     let has_entry =
         |message: &Message, is_meant: &dyn Fn(&Entry) -> bool| message.entries.iter().any(is_meant);
-    if model.is_cluster && large().any(|it| it.entries.len() > 1) {
+    let listeners = || model.connections.iter().filter_map(|it| it.subscriptions);
+    let is_unread = |it: &Step| matches!(it, Step::Neglect { part: Neglect::Response(_), .. });
+    if model.has_neglected_requests && world.plan.steps.iter().any(is_unread) && limit <= 128 * MIB {
+        "by unread HTTP responses"
+    } else if listeners().count() >= BURST {
+        "by a burst of connections"
+    } else if listeners().sum::<u64>() >= CROWD as u64 && model.messages.iter().any(|it| it.padding > 0) {
+        "by large headers for many subscriptions"
+    } else if listeners().sum::<u64>() >= 2 * BURST as u64 {
+        "by thousands of subscriptions"
+    } else if listeners().sum::<u64>() >= CROWD as u64 {
+        "by many subscriptions"
+    } else if model.is_cluster && large().any(|it| model.is_shared(it)) {
         "by a large message for several replicated queues"
     } else if !is_opening && large().any(|it| has_entry(it, &is_wanted)) {
         "while a large message is delivered"

@@ -19,6 +19,7 @@ impl Order {
         if message.delay > 0
             || model.connections[message.connection].will == Some(number)
             || state.is_stream()
+            || (state.is_bridged && !model.is_undisturbed())
             || model.dead_letter_queue(model.source(queue)).is_some()
             || REORDERING.iter().any(|name| state.has(name))
             || model.all_consumers(queue).count() > 1

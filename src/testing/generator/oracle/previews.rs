@@ -2,9 +2,9 @@
 //! dry run whose token it has used. `reports` judges the changes of settings, whose losses come later.
 
 use super::reasons::Reasons;
-use crate::model::{Entry, Message, Model, Outcome, TOLERANCE};
+use crate::model::{Address, Entry, Message, Model, Outcome, TOLERANCE};
 use crate::os;
-use crate::plan::{Action, Order, Settling};
+use crate::plan::{Action, Order, Role, Settling};
 use crate::report::{reach, record};
 
 /// The dead letters that wait in a queue, because their target is full and has no consumer.
@@ -53,10 +53,35 @@ fn least_removed(model: &Model, Order { queue, action, .. }: &Order, before: u64
     removed + if deletes { waiting_dead_letters(&chain, dead) } else { 0 }
 }
 
+/// The same for the messages that wait in the delayed exchange, or in the buffer of a paused bridge.
+fn least_waiting(model: &Model, Order { queue, action, .. }: &Order, before: u64) -> Option<u64> {
+    let confirmed = model.messages.iter().filter(|it| it.is_confirmed_before(before));
+    let is_safe = |entry: &Entry| entry.excuse.is_none();
+    let count = match (action, model.queues[*queue].buffered_since) {
+        (Action::DeleteDelayedExchange, _) => confirmed
+            .filter(|it| {
+                matches!(it.address, Address::Delayed(_)) && os::now() + TOLERANCE < it.sent_at + it.delay
+            })
+            .filter(|it| it.entries.iter().any(is_safe))
+            .count(),
+        (Action::DeleteBridge, Some(since)) => confirmed
+            .filter(|it| it.sent_at > since && it.time_to_live.is_none() && !it.is_held())
+            .filter(|it| {
+                model.queues[*queue].queue.role == Role::Copies && it.entry(*queue).is_some_and(is_safe)
+            })
+            .count(),
+        _ => return None,
+    };
+    Some(count as u64)
+}
+
 /// Judges an action that has just succeeded, before the model knows its effect. `before` is when it began, or its dry run
 /// if that limits what it removes.
 pub fn check(model: &Model, order: &Order, announced: u64, before: u64) {
     let state = &model.queues[order.queue];
+    if let Some(least) = least_waiting(model, order, before).filter(|_| model.is_undisturbed()) {
+        return compare(order, announced, least);
+    }
     // Other consumers may have taken messages that they have not read yet.
     let is_still = model.all_consumers(order.queue).all(|(connection, it)| {
         let connection = &model.connections[connection];
@@ -71,7 +96,10 @@ pub fn check(model: &Model, order: &Order, announced: u64, before: u64) {
     {
         return;
     }
-    let least = least_removed(model, order, before);
+    compare(order, announced, least_removed(model, order, before));
+}
+
+fn compare(order: &Order, announced: u64, least: u64) {
     if announced < least {
         record(
             "truth: a removal takes more than it reports",

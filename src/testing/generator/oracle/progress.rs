@@ -1,10 +1,11 @@
 //! Progress: when the faults end, publishers stop and consumers run, every queue drains, every client gets its answer,
 //! and every alarm ends.
 
-use super::retained;
 use super::truth::{self, Finding};
+use super::{consumers, retained};
+use crate::actions::{COPY, escape};
 use crate::client::{Client, Task};
-use crate::model::Status;
+use crate::model::{Consumer, Status};
 use crate::plan::{
     Action, DELAYED_EXCHANGE, MIB, Order, Profile, Publishing, Queue, Role, Settling, Start, User,
 };
@@ -21,17 +22,26 @@ const SHORT_DELAY: u64 = 10_000;
 /// Milliseconds within which a node that has returned completes its parts of decided transactions.
 const RESOLVED_AFTER: u64 = 9_000;
 
-const QUEUES: &str = "/api/queues?columns=name,state,messages_dlx,messages_unacknowledged";
+const QUEUES: &str = "/api/queues?columns=name,state,messages,messages_dlx,messages_unacknowledged";
 
 /// Stops the misbehaviour of the clients. Those that are blocked in a transaction try to commit it. Idle connections stay,
-/// and so do consumers without acknowledgements, because their end would excuse any loss.
+/// and so do consumers without acknowledgements and those of auto-delete queues, because their end would excuse any loss.
 fn calm_clients(world: &mut World) -> Checked {
+    world.neglected.clear();
     for client in &mut world.clients {
         client.check_unread(&world.model)?;
         let is_harmless = !(client.is_stalled && world.model.first_forbidden(client.profile).is_some())
             && client.connection().map(|it| &world.model.connections[it]).is_none_or(|it| {
                 let is_working = !it.is_doubtful() && !client.is_waiting();
-                it.consumers.iter().all(|consumer| consumer.settling == Settling::Automatic && is_working)
+                let is_needed = |consumer: &Consumer| {
+                    let holds_queue =
+                        world.model.queues[consumer.queue].queue.is_auto_delete && !it.has_published;
+                    consumer.settling == Settling::Automatic
+                        || (holds_queue && consumer.settling == Settling::Acknowledge && consumer.keeps_up())
+                };
+                // Thousands of queues would take turns with the drained ones at a slow simulated disk.
+                it.subscriptions <= Some(1)
+                    && it.consumers.iter().all(|consumer| is_needed(consumer) && is_working)
             });
         client.is_stalled = false;
         client.tasks.clear();
@@ -44,12 +54,45 @@ fn calm_clients(world: &mut World) -> Checked {
     Ok(())
 }
 
-fn close_leaking_connections(world: &mut World) {
+fn close_leaking_connections(world: &mut World, has_alarm: bool) {
     for client in &mut world.clients {
-        if client.connection().is_some_and(|it| world.model.connections[it].leaked_channels > 0) {
+        let connection = client.connection().map(|it| &world.model.connections[it]);
+        if connection.is_some_and(|it| it.leaked_channels > 0 || (has_alarm && it.subscriptions.is_some())) {
             client.leave(&mut world.model);
         }
     }
+}
+
+/// Commits the prepared branches, whose managers have gone.
+fn complete_branches(world: &mut World) -> Checked {
+    if !world.plan.clients.iter().any(|it| it.has_branches()) {
+        return Ok(());
+    }
+    let (node, end) = (world.healthy_node(), world.now() + RECOVERY);
+    world.settle()?;
+    let prepared = std::mem::take(&mut world.model.prepared);
+    while let listed @ [_, ..] = &world.get::<Vec<Value>>(node, "/api/branches")?[..] {
+        if world.now() > end {
+            return violation("progress: a prepared branch cannot be completed", &listed[0]);
+        }
+        for xid in listed.iter().filter_map(|it| it["xid"].as_str()) {
+            let request = format!("DELETE /api/branches/%2F/{}?outcome=commit", escape(xid));
+            world.http_as(User::Administrator, node, &request, "")?;
+        }
+        world.run_until(RETRY, |_| false)?;
+    }
+    world.model.set_status(&prepared, Status::Confirmed);
+    Ok(())
+}
+
+fn purge_copies(world: &mut World, listed: &[Value]) -> Checked {
+    let full =
+        listed.iter().filter(|it| it["messages"].as_u64() > Some(0)).filter_map(|it| it["name"].as_str());
+    for name in full.filter(|name| name.starts_with(COPY)) {
+        let request = format!("DELETE /api/queues/%2F/{name}/contents");
+        world.http_as(User::Administrator, world.healthy_node(), &request, "")?;
+    }
+    Ok(())
 }
 
 /// The clients that empty a queue.
@@ -89,6 +132,12 @@ impl Drain {
     /// Returns whether the queue is empty or does not exist. The clients reconnect as often as they have to.
     fn run(&self, world: &mut World, listed: &[Value]) -> Checked<bool> {
         let (queue, name) = (self.queue, &*world.plan.queues[self.queue].name);
+        let is_buffer = |it: &&Value| {
+            it["name"]
+                .as_str()
+                .is_some_and(|it| it.starts_with("bridge.") && it.ends_with(&format!(".{queue}")))
+        };
+        let is_buffered = listed.iter().find(is_buffer).is_some_and(|it| it["messages"].as_u64() > Some(0));
         let Some(listed) = listed.iter().find(|queue| queue["name"] == name) else { return Ok(true) };
         self.release(world, listed["state"] == "paused")?;
         let (consumer, is_stream) =
@@ -107,7 +156,9 @@ impl Drain {
         }
         world.settle()?;
         let (consumer, operator) = (&world.clients[self.consumer], &world.clients[self.operator]);
-        let Some(connection) = consumer.connection() else { return Ok(false) };
+        // A subscription that is not shared refuses a second consumer.
+        let other = world.model.consumers(queue).map(|(it, _)| it).next().filter(|_| !is_stream);
+        let Some(connection) = consumer.connection().or(other) else { return Ok(false) };
         let readers = world.model.connections[connection].consumers.iter().filter_map(|it| it.reader);
         let read: u64 = readers.map(|reader| reader.count).sum();
         let may_keep = world
@@ -124,6 +175,7 @@ impl Drain {
             && listed["messages_unacknowledged"].as_u64() > Some(0);
         Ok(is_passed_on
             && !is_held
+            && !is_buffered
             && !operator.is_waiting()
             && operator.count().is_some_and(|count| u64::from(count) <= read))
     }
@@ -169,6 +221,14 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
     });
     let is_scheduled = |number: &usize| world.model.messages[*number].delay > SHORT_DELAY;
     let has_dead_letters = queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0));
+    let is_shut_out = |session: usize| {
+        world
+            .model
+            .connections
+            .iter()
+            .rfind(|it| it.profile.session == Some(session))
+            .is_some_and(|it| !it.has_opened)
+    };
     if has("memory_alarm") && world.has_open_transaction() {
         "progress: an open transaction keeps the memory alarm on"
     } else if has("disk_alarm") && has_dead_letters {
@@ -177,10 +237,16 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
         "progress: expired messages that wait for disk space stop the consumers"
     } else if (has("memory_alarm") || has("disk_alarm")) && repeats_publish {
         "progress: an alarm blocks the acknowledgements of an MQTT session that repeats a publish"
+    } else if (has("memory_alarm") || has("disk_alarm")) && (0..world.model.queues.len()).any(is_shut_out) {
+        "progress: an alarm keeps the client of an MQTT session from connecting"
     } else if has("memory_alarm") && has_dead_letters {
         "progress: dead letters wait for the memory that they occupy"
     } else if has("memory_alarm") && world.model.commits.iter().flatten().any(is_scheduled) {
         "progress: a committed transaction of delayed messages keeps the memory alarm on"
+    } else if has("memory_alarm")
+        && world.model.connections.iter().any(|it| it.leaked_channels > 0 && !it.has_ended)
+    {
+        "progress: leaked channels keep the consumers out during a memory alarm"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
     } else if has("disk_alarm") && has("queue_down") && world.has_lost_replicas {
@@ -203,7 +269,9 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
 fn check_alarm_spares_consumer(world: &mut World, drains: &[Drain]) -> Checked {
     let is_simple = |it: &&Drain| {
         let (model, state) = (&world.model, &world.model.queues[it.queue]);
-        !state.has("x-dead-letter-exchange") && model.entries(it.queue).next().is_some()
+        !state.has("x-dead-letter-exchange")
+            && state.queue.role != Role::Copies
+            && model.entries(it.queue).next().is_some()
     };
     let Some(drain) = drains.iter().rfind(is_simple) else { return Ok(()) };
     let mut last_delivery = (world.deliveries(), world.now());
@@ -230,15 +298,24 @@ pub fn check_recovery(world: &mut World) -> Checked {
     // The acknowledgements so far become certain.
     world.run_until(2 * RETRY, |_| false)?;
     if !world.model.has_quota && !world.has_alarm()? {
+        consumers::check(world)?;
         retained::check_values(world)?;
     }
     calm_clients(world)?;
     world.wait_until_ready()?;
+    complete_branches(world)?;
     // A bridge would keep what its target refuses.
     for queue in 0..world.model.queues.len() {
         if world.model.queues[queue].is_bridged {
             let (user, node) = (User::Administrator, world.healthy_node());
-            world.administer(&Order { user, node, queue, action: Action::DeleteBridge })?;
+            let is_copying = world.plan.queues[queue].role == Role::Copies;
+            if is_copying && world.model.has_quota {
+                for limit in ["max-bytes", "max-stored-bytes"] {
+                    world.http_as(user, node, &format!("DELETE /api/vhost-limits/%2F/{limit}"), "")?;
+                }
+            }
+            let action = if is_copying { Action::ResumeBridge } else { Action::DeleteBridge };
+            world.administer(&Order { user, node, queue, action })?;
         }
     }
     let has_alarm = world.has_alarm()?;
@@ -264,9 +341,10 @@ pub fn check_recovery(world: &mut World) -> Checked {
         for drain in &drains {
             is_drained &= drain.run(world, &listed)?;
         }
-        // An operator first follows the advice of an alarm, which is to start consumers.
-        close_leaking_connections(world);
+        purge_copies(world, &listed)?;
         let findings = truth::findings(world)?;
+        // An operator first follows the advice of an alarm, which is to start consumers.
+        close_leaking_connections(world, truth::has(&findings, "memory_alarm"));
         if is_drained && truth::has(&findings, "disk_alarm") {
             drains.iter().try_for_each(|drain| drain.discard_what_stays(world))?;
             purge_delayed_exchange(world)?;

@@ -2,13 +2,16 @@
 
 use super::service;
 use crate::model::{
-    Address, Delivery, Entry, Message, Model, Outcome, QueueState, Removal, Right, Status, TOLERANCE,
+    Address, Consumer, Delivery, Entry, Message, Model, Outcome, QueueState, Removal, Right, Status,
+    TOLERANCE,
 };
-use crate::plan::{Protocol, Role, Settling, User};
+use crate::plan::{Protocol, Publishing, Role, Settling, User};
 use std::collections::BTreeMap;
 
 /// More than the properties of a message count towards a limit in bytes.
 const HEAD_BYTES: u64 = 200;
+/// Less than the broker buffers for a consumer.
+const LIGHT_BYTES: u64 = 16_000;
 /// More milliseconds than a cluster takes to declare a node down.
 const NODE_TIMEOUT: u64 = 18_000;
 /// A queue with any of these may drop a message whose id it has seen, even if the first one has left.
@@ -24,8 +27,12 @@ pub struct Reasons<'a> {
     pub now: u64,
     pub may_be_full: bool,
     may_be_short: bool,
+    /// The first of the messages that a stream certainly keeps.
+    first_retained: Option<usize>,
+    /// Whether only the credit of its consumers limits its deliveries.
+    is_light: bool,
     /// The messages with each key that the queue may have stored.
-    by_key: BTreeMap<u64, Vec<(usize, &'a Message, &'a Entry)>>,
+    pub by_key: BTreeMap<u64, Vec<(usize, &'a Message, &'a Entry)>>,
     /// The consumers whose connections may have ended with deliveries that no client has seen.
     lost_consumers: u64,
     /// Those of them whose end counts as a failure.
@@ -44,6 +51,24 @@ fn first_that_applies<const N: usize>(reasons: [(bool, &'static str); N]) -> Opt
 fn is_spared(model: &Model, queue: usize, connection: usize) -> bool {
     model.connections[connection].is_spared
         && !(model.queues[queue].queue.is_local() && model.has_failed_over)
+}
+
+/// The first of the last messages of a stream that fit into it, if all of them have one publisher.
+fn first_retained(model: &Model, queue: usize) -> Option<usize> {
+    let state = &model.queues[queue];
+    let mut room = state
+        .least("x-max-length-bytes")
+        .filter(|_| state.is_stream() && state.retries == 0 && !state.is_bridged)?;
+    let entries: Vec<_> = model.entries(queue).collect();
+    let (_, last, _) = entries.last().filter(|(_, it, _)| it.status == Status::Confirmed)?;
+    let fitting = entries.iter().rev().take_while(|(_, message, _)| {
+        room = room.saturating_sub(message.bytes() + 2 * HEAD_BYTES);
+        room > 0 && message.connection == last.connection
+    });
+    let (first, oldest, _) = fitting.last()?;
+    let is_earlier =
+        |it: &Message| it.connection == last.connection || it.is_confirmed_before(oldest.sent_at);
+    entries.iter().all(|(_, it, _)| is_earlier(it) && !it.is_held() && !it.is_retained).then_some(*first)
 }
 
 impl<'a> Reasons<'a> {
@@ -71,6 +96,15 @@ impl<'a> Reasons<'a> {
             }
             _ => None,
         };
+        let may_be_short = service::may_be_short(model);
+        let is_light = state.delivers_freely()
+            && model.is_undisturbed()
+            && !may_be_short
+            && bytes < LIGHT_BYTES
+            && model.source(queue) == queue
+            && !state.is_bridged
+            && state.gets == 0
+            && state.retries == 0;
         Reasons {
             model,
             queue,
@@ -78,7 +112,9 @@ impl<'a> Reasons<'a> {
             source,
             now,
             may_be_full,
-            may_be_short: service::may_be_short(model),
+            may_be_short,
+            first_retained: first_retained(model, queue),
+            is_light,
             by_key,
             lost_consumers,
             failed_consumers,
@@ -144,7 +180,8 @@ impl<'a> Reasons<'a> {
     /// Whether an entry may have been in the queue for a removal.
     fn is_removed(&self, message: &Message, entry: &Entry, removal: &Removal) -> bool {
         // Dead letters that are kept wait while their target is missing.
-        let is_kept = self.feeder().is_some_and(|it| it.keeps_dead_letters() && !it.is_bridged);
+        let is_kept = self.feeder().is_some_and(|it| it.keeps_dead_letters() && !it.is_bridged)
+            && self.state.queue.copies == 0;
         let until = removal.deleted_at.filter(|_| is_kept).unwrap_or(removal.until).min(self.now);
         let is_held = |it: &Delivery| {
             it.at < removal.began
@@ -168,6 +205,29 @@ impl<'a> Reasons<'a> {
         removals.any(|it| self.is_removed(message, entry, it))
     }
 
+    /// Whether a consumer with credit was waiting when an entry became ready, so that it has had no time to expire.
+    fn was_awaited(&self, message: &Message, entry: &Entry) -> bool {
+        let (model, Some(confirmed_at)) = (self.model, message.confirmed_at) else { return false };
+        let (due, end) = (message.sent_at + message.delay, confirmed_at + message.delay + TOLERANCE);
+        let consumers = || model.all_consumers(self.queue).filter(|(_, it)| it.asked_at < end);
+        let stays = |(connection, _): (usize, &Consumer)| {
+            let connection = &model.connections[connection];
+            connection.doubted_at.unwrap_or(self.now) > end
+                && !connection.is_closing
+                && !connection.has_published
+        };
+        let waits = |it: &Consumer| {
+            it.keeps_up() && it.prefetch == 0 && it.active.start + 20 < due && it.active.end > end
+        };
+        self.is_light
+            && model.connections[message.connection].profile.publishing != Publishing::Transactions
+            && entry.deliveries.iter().all(|it| it.queue != self.queue)
+            && consumers().all(stays)
+            && consumers().any(|(it, consumer)| {
+                waits(consumer) && model.connections[it].profile.protocol != Protocol::Mqtt
+            })
+    }
+
     /// Why an entry may have become a dead letter until this time.
     pub fn death(&self, message: &Message, entry: &Entry, at: u64) -> Option<&'static str> {
         let (state, age) = (self.state, (at + TOLERANCE).saturating_sub(message.sent_at));
@@ -178,7 +238,7 @@ impl<'a> Reasons<'a> {
         let is_rejected = |it: &Delivery| it.outcome == Outcome::Rejected && it.settled_at <= at + TOLERANCE;
         let reason = first_that_applies([
             (state.least("x-delivery-limit").is_some_and(|it| self.failures(entry) > it), "delivery limit"),
-            (lives.any(|ttl| delay + ttl <= age), "expired"),
+            (lives.any(|ttl| delay + ttl <= age) && !self.was_awaited(message, entry), "expired"),
             (self.may_be_full && state.may_drop_head(), Reasons::LENGTH_LIMIT),
             // This is the last one, so that it says that there can be no other.
             (
@@ -220,6 +280,8 @@ impl<'a> Reasons<'a> {
             state.has("x-delayed-retry-min") && (self.may_be_full || state.least("x-message-ttl") == Some(0));
         let is_too_large =
             self.source.least("x-max-length-bytes").is_some_and(|it| message.bytes() + HEAD_BYTES > it);
+        let lacks_key = state.queue.bridge_options.contains_key("keep_routing_key")
+            && self.model.revoked.is_some_and(|it| it.kind.takes(Right::Topics));
         // The broker ends the channel if it loses a message for a single queue on the way to another node.
         let publisher = &self.model.connections[message.connection];
         // In AMQP 1.0, it does so only if it already knows that the node is down.
@@ -229,15 +291,23 @@ impl<'a> Reasons<'a> {
             && publisher.profile.protocol != Protocol::Mqtt
             && (publisher.profile.protocol != Protocol::Amqp10 || is_known_down)
             && matches!(message.address, Address::Queue(_));
-        let has_qos_0 =
-            state.queue.role == Role::Session && !message.is_persistent && self.lost_consumers > 0;
+        let is_resent = !publisher.is_doubtful() && self.model.fails_over(self.queue) && !self.may_be_short;
+        let has_qos_0 = matches!(state.queue.role, Role::Session | Role::Subscription(Protocol::Mqtt))
+            && !message.is_persistent
+            && self.lost_consumers > 0;
         let is_deleted = state.may_be_gone || self.has_removal(message, entry, true);
         entry.excuse.or(first_that_applies([
             (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
             (keeps_retries && self.may_be_delivered(entry), "retry not due"),
             (is_deleted && !self.prevents_deletion(message, entry), "queue deleted"),
-            (state.is_bridged && self.feeder().is_some() && is_too_large, "parked by a bridge"),
-            (is_silent && self.model.has_failed_over && !is_reported, "not confirmed before a failover"),
+            (
+                state.is_bridged && ((self.feeder().is_some() && is_too_large) || lacks_key),
+                "parked by a bridge",
+            ),
+            (
+                is_silent && self.model.has_failed_over && !is_reported && !is_resent,
+                "not confirmed before a failover",
+            ),
             (self.may_abandon || has_qos_0, "lost with a consumer without acknowledgements"),
         ]))
     }
@@ -246,6 +316,8 @@ impl<'a> Reasons<'a> {
     pub fn discard(&self, number: usize, message: &Message, entry: &Entry) -> Option<&'static str> {
         let (state, is_silent) = (self.state, message.status == Status::Unopposed);
         let deduplicates = state.has("x-message-deduplication") || WINDOWS.iter().any(|name| state.has(name));
+        // The broker does not check dead letters.
+        let is_checked = self.feeder().is_none_or(|it| it.is_bridged);
         let is_mqtt = self.model.connections[message.connection].profile.protocol == Protocol::Mqtt;
         let twins = || self.by_key[&message.key].iter().filter(|twin| twin.0 != number);
         // The messages of one publisher arrive in order, unless something holds one back.
@@ -286,10 +358,15 @@ impl<'a> Reasons<'a> {
             (is_silent && is_mqtt && self.may_be_short, "QoS 0 during a shortage"),
             (is_silent && self.model.has_quota, "refused by a quota"),
             (is_silent && message.delay > 0 && state.has("x-max-delayed"), "limit on delays"),
-            (state.is_stream() && (self.may_be_full || self.model.has_wrong_clock), "retention"),
+            (state.is_stream() && (self.may_be_displaced(number) || self.model.has_wrong_clock), "retention"),
             (state.has("x-last-value-key") && twins().any(may_replace), "replaced"),
-            (deduplicates && twins().any(may_suppress), "duplicate id"),
+            (deduplicates && is_checked && twins().any(may_suppress), "duplicate id"),
         ]))
+    }
+
+    /// Whether a message and those that may follow it exceed the size of a stream.
+    fn may_be_displaced(&self, number: usize) -> bool {
+        self.may_be_full && self.first_retained.is_none_or(|first| number < first)
     }
 
     /// Whether the queue may have stored this message, and may still know its id at this time or later.

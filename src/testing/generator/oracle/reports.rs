@@ -12,6 +12,9 @@ const REPORTED_AFTER: u64 = 12_000;
 /// Milliseconds for which such a finding stays at least.
 const REPORTED_FOR: u64 = 55_000;
 
+/// The broker lists only so many sources of discards.
+const MOST_SOURCES: usize = 1_000;
+
 #[derive(Debug, Deserialize)]
 struct Discards {
     sources: Vec<Source>,
@@ -97,7 +100,7 @@ pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
     for (queue, losses) in losses.iter().enumerate().filter(|_| model.is_undisturbed()) {
         let names: Vec<_> = model.chain(queue).map(|it| &model.queues[it].queue.name).collect();
         let counted: u64 = sources.iter().filter(|it| names.contains(&&it.name)).map(|it| it.messages).sum();
-        if counted < losses.counted {
+        if counted < losses.counted && sources.len() < MOST_SOURCES {
             record(
                 "truth: a discard is not counted",
                 format_args!("{} in queue {queue}, {sources:?}", losses.counted),

@@ -1,8 +1,9 @@
 //! Retained messages: a new subscriber gets the last one of each topic. The status of an MQTT client is its will if it has
 //! gone without a DISCONNECT, and never the will of an earlier connection.
 
+use super::service::ALARMED_AFTER;
 use crate::client::Task;
-use crate::model::{Connection, Message, Model, Status, status_topic};
+use crate::model::{Connection, Message, Model, Status, TOLERANCE, status_topic};
 use crate::plan::{Profile, Protocol, User};
 use crate::report::{Checked, reach, record};
 use crate::world::World;
@@ -14,11 +15,26 @@ const MOST_TOPICS: usize = 20;
 /// Milliseconds after which the wills of a lost node are published.
 const LATE_WILL: u64 = 7_000;
 
-/// The messages that a new subscriber gets as retained ones.
-fn subscribe(world: &mut World) -> Checked<Vec<usize>> {
+/// The messages that a new subscriber gets as retained ones, unless an alarm keeps it out.
+fn subscribe(world: &mut World) -> Checked<Option<Vec<usize>>> {
+    let end = world.now() + ALARMED_AFTER;
+    loop {
+        let retained = try_to_subscribe(world)?;
+        if retained.is_some() || world.has_alarm()? {
+            return Ok(retained);
+        } else if world.now() > end {
+            record("service: a new MQTT subscriber is not served", world.healthy_node());
+            return Ok(None);
+        }
+        world.run_until(TOLERANCE, |_| false)?;
+    }
+}
+
+fn try_to_subscribe(world: &mut World) -> Checked<Option<Vec<usize>>> {
     let profile = Profile { protocol: Protocol::Mqtt, ..Profile::administrator(world.healthy_node()) };
     let client = world.add_client(profile, [Task::ReadRetained]);
     world.settle()?;
+    world.run_until(ALARMED_AFTER, |world| !world.clients[client].is_waiting())?;
     world.run_until(300, |_| false)?;
     let retained = world.clients[client].retained();
     world.clients[client].leave(&mut world.model);
@@ -65,7 +81,7 @@ pub fn check_values(world: &mut World) -> Checked {
     if world.model.connections.iter().any(|it| it.will.is_some() && it.is_doubtful()) {
         world.run_until(LATE_WILL, |_| false)?;
     }
-    let retained = subscribe(world)?;
+    let Some(retained) = subscribe(world)? else { return Ok(()) };
     for topic in topics {
         let found = value(&world.model, &retained, &topic);
         if !may_be_last(&world.model, &topic, found) {
@@ -90,7 +106,7 @@ pub fn check_wills(world: &mut World) -> Checked {
         };
         let end = world.now() + NOTICED_AFTER;
         while (profile.user == User::Administrator || world.model.revoked.is_none())
-            && let retained = subscribe(world)?
+            && let Some(retained) = subscribe(world)?
             && let found = value(&world.model, &retained, &status_topic(session))
             && found != Some(will)
         {

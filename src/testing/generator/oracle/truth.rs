@@ -172,8 +172,14 @@ fn live_bytes(model: &Model) -> u64 {
                     .iter()
                     .any(|it| it.outcome == Outcome::Consumed && is_heard(it.connection))
     };
-    let live = |entries: &[Entry]| entries.iter().filter(|entry| !is_gone(entry)).count() as u64;
-    model.messages.iter().map(|message| live(&message.entries) * (message.bytes() + RECORD_BYTES)).sum()
+    let live =
+        |entries: &[Entry]| entries.iter().map(|it| model.copies(it) - u64::from(is_gone(&it))).sum::<u64>();
+    let listeners: u64 = model.connections.iter().filter_map(|it| it.subscriptions).sum();
+    model
+        .messages
+        .iter()
+        .map(|message| (live(&message.entries) + listeners) * (message.bytes() + RECORD_BYTES))
+        .sum()
 }
 
 fn check_stops_are_explained(world: &mut World) -> Checked {

@@ -52,13 +52,18 @@ pub fn check(world: &mut World) -> Checked {
             && !state.is_bridged
             && model.all_consumers(queue).all(|(_, it)| it.settling == Settling::Never && !it.is_selective);
         let target = model.dead_letter_queue(queue).map(|it| &model.queues[it]);
-        let lacks_target = target.is_some_and(|it| it.deleted_at.is_some())
+        let lacks_target = target.is_some_and(|it| it.deleted_at.is_some() && it.queue.copies == 0)
             && state.routed_since.is_some()
             && state.is_declared
             && !state.may_be_gone
             && !state.is_stream();
         let problem = if lacks_target && !has("dead_letter_exchange") {
             "truth: a missing queue for dead letters has no finding"
+        } else if state.queue.role == Role::Copies
+            && state.buffered_since.is_some()
+            && !truth::has(&findings, "bridge_paused")
+        {
+            "truth: a paused bridge has no finding"
         } else if waits && is_stalled && !findings.iter().any(|it| it.object.name == state.queue.name) {
             "truth: stalled consumers have no finding"
         } else if waits && after.is_paused && !has("queue_paused") {

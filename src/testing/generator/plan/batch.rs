@@ -13,6 +13,8 @@ pub struct Batch {
     pub size: u64,
     /// The bytes of a further header.
     pub padding: u64,
+    /// The name and the value of a header that the broker also uses itself, or that needs escaping.
+    pub odd_header: Option<(String, String)>,
     pub has_priorities: bool,
     /// Whether the messages have the id of a user whose name only begins with that of their publisher.
     pub is_forged: bool,
@@ -25,6 +27,8 @@ pub struct Batch {
     pub is_spread: bool,
     /// Whether the client sends one message per millisecond.
     pub is_paced: bool,
+    /// Whether the client closes its connection right after the last message.
+    pub closes: bool,
     /// With 0, the messages have none of their own.
     pub time_to_live: u64,
     /// The number of different keys and deduplication ids. With 0, each message has its own.

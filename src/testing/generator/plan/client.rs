@@ -23,6 +23,10 @@ pub struct Profile {
     /// Whether each connection of its MQTT session subscribes again, as most devices do.
     #[serde(default)]
     pub resubscribes: bool,
+    /// Whether it uses the less common means of its protocol: `basic.nack`, distributed transactions in AMQP 0-10, the
+    /// anonymous relay and `modified` in AMQP 1.0, and a small window and a delayed will in MQTT 5.
+    #[serde(default)]
+    pub is_unusual: bool,
 }
 
 impl Profile {
@@ -39,6 +43,7 @@ impl Profile {
             has_will: false,
             is_mqtt_3: false,
             resubscribes: false,
+            is_unusual: false,
         }
     }
 
@@ -47,8 +52,13 @@ impl Profile {
         let profile = Profile::administrator(node);
         match queue.role {
             Role::Session => Profile { protocol: Protocol::Mqtt, session: Some(number), ..profile },
+            Role::Subscription(protocol) if !queue.is_temporary() => Profile { protocol, ..profile },
             _ => profile,
         }
+    }
+
+    pub fn has_branches(self) -> bool {
+        self.protocol == Protocol::Amqp010 && self.publishing == Publishing::Transactions && self.is_unusual
     }
 }
 
@@ -112,6 +122,8 @@ pub enum Settling {
     Automatic,
     /// It requeues a message unless that is flagged as redelivered.
     RequeueOnce,
+    /// It requeues the first three deliveries of each message.
+    Fail,
     /// It rejects a message without requeueing it.
     Reject,
     /// It holds its deliveries until [`Step::Settle`].

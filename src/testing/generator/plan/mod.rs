@@ -13,7 +13,7 @@ pub use batch::Batch;
 pub use client::{Profile, Protocol, Publishing, Settling, Start, User};
 pub use order::{Action, Condition, Order, Revocation};
 pub use queue::{Queue, Role};
-pub use step::{Fault, Step};
+pub use step::{Fault, Harm, Listeners, Neglect, Step};
 
 use crate::bug::Bug;
 use serde::{Deserialize, Serialize};
@@ -35,9 +35,15 @@ pub struct Plan {
     pub nodes: usize,
     pub memory_mib: u64,
     pub volume_mib: u64,
+    /// The nodes whose volumes are four times as large.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roomy_nodes: Vec<usize>,
     /// The longest delay between two nodes, if it is longer than that between a client and its node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latency: Option<u64>,
+    /// The time between two reads or writes of a disk, if that is more than a millisecond.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_latency: Option<u64>,
     pub bug: Option<Bug>,
     pub queues: Vec<Queue>,
     pub clients: Vec<Profile>,
@@ -45,6 +51,10 @@ pub struct Plan {
 }
 
 impl Plan {
+    pub fn volume_bytes(&self, node: usize) -> u64 {
+        self.volume_mib * MIB * if self.roomy_nodes.contains(&node) { 4 } else { 1 }
+    }
+
     /// What the steps publish, with one result for each worker.
     pub fn batches(&self) -> impl Iterator<Item = Batch> {
         self.steps.iter().filter_map(|step| match step {

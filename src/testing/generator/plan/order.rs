@@ -27,6 +27,7 @@ pub enum Action {
     Overrule(Settings),
     /// Deletes the exchange for the queue's dead letters.
     DeleteExchange,
+    DeleteDelayedExchange,
     /// Changes arguments in place. Null removes one.
     Update(Settings),
     Purge,
@@ -43,6 +44,8 @@ pub enum Action {
     Retry,
     /// Moves dead letters to the queue to which they were published.
     Move,
+    /// Moves messages to the queue for their dead letters.
+    Park,
     /// Retries the first dead letter with a further header.
     Edit,
     Discard,
@@ -84,7 +87,8 @@ impl Action {
 
     pub fn has_preview(&self) -> bool {
         use Action::*;
-        self.changes_settings() || matches!(self, Purge | PurgeKey | Delete | Unbind)
+        self.changes_settings()
+            || matches!(self, Purge | PurgeKey | Delete | Unbind | DeleteDelayedExchange | DeleteBridge)
     }
 }
 

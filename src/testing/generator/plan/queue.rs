@@ -1,9 +1,9 @@
 //! The queues of a plan.
 
-use super::Settings;
+use super::{Protocol, Settings};
 use serde::{Deserialize, Serialize};
 
-/// A durable queue that is declared before the first step, unless the broker refuses its arguments.
+/// A queue. Unless it belongs to a subscription, it is durable and is declared before the first step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Queue {
@@ -26,6 +26,12 @@ pub struct Queue {
     pub is_retry_queue: bool,
     #[serde(default)]
     pub is_auto_delete: bool,
+    /// The number of further queues with its bindings, which only take space until the end of the plan.
+    #[serde(default)]
+    pub copies: u64,
+    /// Further fields of the bridge to the queue for its dead letters.
+    #[serde(default)]
+    pub bridge_options: Settings,
 }
 
 impl Queue {
@@ -34,6 +40,15 @@ impl Queue {
 
     pub fn is_local(&self) -> bool {
         self.arguments.contains_key(Queue::GROUP_SIZE)
+    }
+
+    /// Whether it is the queue of a subscription that only one connection has, and that ends with it.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self.role, Role::Subscription(_)) && self.is_auto_delete && !self.is_shared_by_mqtt()
+    }
+
+    pub fn is_shared_by_mqtt(&self) -> bool {
+        self.name.starts_with("mqtt-share/")
     }
 
     pub fn is_stream(&self) -> bool {
@@ -49,4 +64,8 @@ pub enum Role {
     DeadLetters { source: usize },
     /// It belongs to a stored MQTT session. Its arguments only tell the model the broker's defaults.
     Session,
+    /// A bridge copies the messages with its pattern from `amq.topic` into it.
+    Copies,
+    /// The broker creates it when a client of this protocol subscribes to its pattern.
+    Subscription(Protocol),
 }

@@ -1,6 +1,6 @@
 //! The steps of a plan.
 
-use super::{Batch, Order, Revocation, Settling, Start};
+use super::{Batch, Order, Protocol, Revocation, Settling, Start};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ pub enum Fault {
     Pause(u64),
     /// An operator drains the node.
     Drain,
+    /// An operator asks the node to spread the leaders.
+    Rebalance,
     Partition,
     /// The link to the next node loses all packets for this time.
     CutLink(u64),
@@ -33,6 +35,40 @@ pub enum Fault {
     WrongMtu,
     /// The wall clock jumps ahead by this time.
     ClockAhead(u64),
+}
+
+/// New connections that subscribe to all topics, for which the broker creates queues, and ignore the messages.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Listeners {
+    pub node: usize,
+    pub protocol: Protocol,
+    pub connections: u64,
+    /// Those of each connection.
+    pub subscriptions: u64,
+    /// Whether those of STOMP have a selector.
+    pub is_selective: bool,
+    /// Whether the connections then stop reading.
+    pub stalls: bool,
+}
+
+/// What a client tries to do to a queue, with the means of its protocol. MQTT can only take a session over.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Harm {
+    Delete,
+    Empty,
+    Unbind,
+}
+
+/// What a client of the HTTP API leaves undone.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Neglect {
+    /// It sends nothing.
+    Request,
+    /// It sends half of a large message.
+    Body,
+    /// It browses this queue, and does not read the response.
+    Response(usize),
 }
 
 /// Clients and queues are named by their positions in the plan.
@@ -56,6 +92,10 @@ pub enum Step {
         bytes: u64,
     },
     Commit {
+        client: usize,
+    },
+    /// The client prepares its distributed transaction, and leaves. An operator commits it at the end of the plan.
+    Prepare {
         client: usize,
     },
     Rollback {
@@ -95,10 +135,17 @@ pub enum Step {
         #[serde(default)]
         settling: Settling,
     },
-    /// A new client of STOMP subscribes to all topics, for which the broker creates a queue.
-    Listen {
+    Listen(Listeners),
+    /// So many connections to the HTTP API stay open until the plan ends.
+    Neglect {
         node: usize,
-        is_selective: bool,
+        count: u64,
+        part: Neglect,
+    },
+    /// Tries every route of the HTTP API with the name of this queue.
+    Sweep {
+        node: usize,
+        queue: usize,
     },
     /// So many new connections, which are like the step's client, take the step too. With `stalls`, they then stop.
     Crowd {
@@ -114,6 +161,12 @@ pub enum Step {
     Purge {
         client: usize,
         queue: usize,
+    },
+    /// A new connection like the client tries something that its user must not do. The model expects no effect.
+    Tamper {
+        client: usize,
+        queue: usize,
+        harm: Harm,
     },
     /// New connections each open channels, and never use them.
     LeakChannels {

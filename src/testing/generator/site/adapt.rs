@@ -22,7 +22,12 @@ pub fn for_processes(mut plan: Plan) -> Plan {
                 Fault::Kill | Fault::Restart | Fault::Outage | Fault::Drain | Fault::Pause(_) => {}
                 _ => *fault = Fault::Kill,
             },
-            Step::LeakChannels { .. } | Step::Crowd { .. } | Step::Restore => return false,
+            Step::Listen(listeners) if listeners.connections * listeners.subscriptions.max(1) > 10 => {
+                return false;
+            }
+            Step::LeakChannels { .. } | Step::Crowd { .. } | Step::Neglect { .. } | Step::Restore => {
+                return false;
+            }
             _ => {}
         }
         true
@@ -42,9 +47,9 @@ fn keep_those_of_rabbitmq(settings: &mut Settings) {
 
 /// One broker without faults, with the settings, requests and protocols of RabbitMQ's AMQP port.
 pub fn for_rabbitmq(plan: Plan) -> Plan {
-    let mut plan = Plan { nodes: 1, ..for_processes(plan) };
+    let mut plan = Plan { nodes: 1, roomy_nodes: Vec::new(), ..for_processes(plan) };
     // These are the last queues, so the others keep their positions.
-    plan.queues.retain(|queue| queue.role != Role::Session);
+    plan.queues.retain(|queue| matches!(queue.role, Role::Work | Role::DeadLetters { .. }));
     for queue in &mut plan.queues {
         (queue.node, queue.is_routed_by_headers) = (0, false);
         keep_those_of_rabbitmq(&mut queue.arguments);
@@ -54,7 +59,9 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
         if client.protocol != Protocol::Amqp10 {
             client.protocol = Protocol::Amqp091;
         }
-        if client.publishing == Publishing::ExactlyOnce {
+        if client.publishing == Publishing::ExactlyOnce
+            || (client.protocol, client.publishing) == (Protocol::Amqp10, Publishing::Transactions)
+        {
             client.publishing = Publishing::Confirms;
         }
     }
@@ -62,11 +69,13 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
         Step::Publish { batch, .. } => {
             // Its quorum queues have priorities without being asked.
             (batch.delay, batch.is_held, batch.is_retained, batch.has_priorities) = (0, false, false, false);
+            batch.odd_header = None;
             true
         }
         Step::Consume { queue, .. }
         | Step::Poll { queue, .. }
         | Step::Purge { queue, .. }
+        | Step::Tamper { queue, .. }
         | Step::Administer(Order { queue, .. })
             if *queue >= plan.queues.len() =>
         {
@@ -77,7 +86,9 @@ pub fn for_rabbitmq(plan: Plan) -> Plan {
             true
         }
         // A clean close counts as a failed delivery there, and a publish over HTTP has no confirm.
-        Step::Listen { .. } | Step::Close { .. } | Step::Roam { .. } | Step::Post { .. } => false,
+        Step::Listen(_) | Step::Sweep { .. } | Step::Close { .. } | Step::Roam { .. } | Step::Post { .. } => {
+            false
+        }
         Step::Administer(Order { node, action, .. }) => {
             use Action::*;
             *node = 0;

@@ -73,7 +73,7 @@ impl Site for Simulated {
             Fault::LatePowerCut(after) => node.break_disk(Faults { power_off_after: Some(after), ..none }),
             Fault::HungDisk => node.is_disk_hung = true,
             Fault::Pause(_) => node.is_paused = true,
-            Fault::Drain => {}
+            Fault::Drain | Fault::Rebalance => {}
             Fault::Partition => self.network.lock().cuts.extend(links),
             Fault::CutLink(_) => {
                 let next = (number + 1) % count;

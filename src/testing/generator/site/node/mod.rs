@@ -9,7 +9,7 @@ mod scheduler;
 use super::{Files, Port, configuration};
 use crate::bug::Bug;
 use crate::os::{self, Account, HEAP};
-use crate::plan::{MIB, Plan};
+use crate::plan::Plan;
 use crate::report::{Checked, note, violation};
 use devices::{Uncharged, cluster_address};
 use fairlead::embedded::{Embedded, Machine};
@@ -34,6 +34,7 @@ pub struct Node {
     number: usize,
     configuration: String,
     volume_bytes: u64,
+    disk_latency: u64,
     /// The journal's, and that of the cluster's log.
     disks: [Disk; 2],
     network: Arc<Mutex<Network>>,
@@ -55,6 +56,10 @@ struct Process {
     exit_reason: Arc<OnceLock<String>>,
     clients: u16,
     next_poll: u64,
+    /// When the disk can be used again, and whether it was used the last time.
+    next_access: (u64, bool),
+    /// Whether the threads that poll have yet to do their work.
+    is_due: bool,
     is_maintaining: bool,
     /// Since when a write of a journal has waited for space.
     blocked_since: Option<u64>,
@@ -64,11 +69,12 @@ struct Process {
 
 impl Node {
     pub fn new(number: usize, plan: &Plan, network: &Arc<Mutex<Network>>, random: &mut Random) -> Node {
-        let volume_bytes = plan.volume_mib * MIB;
+        let volume_bytes = plan.volume_bytes(number);
         Node {
             number,
             configuration: configuration(plan, number, cluster_address).to_string(),
             volume_bytes,
+            disk_latency: plan.disk_latency.unwrap_or(0),
             disks: [(); 2].map(|()| Disk::new(random.below(u64::MAX), volume_bytes)),
             network: Arc::clone(network),
             process: None,
@@ -155,6 +161,8 @@ impl Node {
             exit_reason,
             clients: 0,
             next_poll: 0,
+            next_access: (0, false),
+            is_due: false,
             is_maintaining: false,
             blocked_since: None,
             stopping: None,
@@ -209,7 +217,8 @@ impl Node {
     pub fn run(&mut self) -> Checked<bool> {
         let Some(process) = self.process.as_mut().filter(|_| !self.is_paused) else { return Ok(false) };
         os::set_clock_error(self.clock_error);
-        let has_worked = HEAP.charge(process.account, || process.run(self.is_disk_hung));
+        let has_worked =
+            HEAP.charge(process.account, || process.run((!self.is_disk_hung).then_some(self.disk_latency)));
         match process.exit_reason.get() {
             Some(_) if self.has_broken_disk => self.end(false, true),
             Some(reason) => return violation("progress: a broker exits", reason),
@@ -227,16 +236,22 @@ impl Node {
 }
 
 impl Process {
-    fn run(&mut self, is_disk_hung: bool) -> bool {
+    /// Without a latency, the disk hangs.
+    fn run(&mut self, disk_latency: Option<u64>) -> bool {
         self.accept_clients();
         self.scheduler.run_tasks();
-        let is_due = self.next_poll <= os::now();
-        if is_due {
+        if self.next_poll <= os::now() {
+            self.is_due = true;
             self.next_poll = os::now() + POLL_INTERVAL;
             self.scheduler.run_blocking_tasks();
             self.embedded.broker.memory().sample();
         }
-        !is_disk_hung && self.run_journal_threads(is_due)
+        let Some(latency) = disk_latency else { return false };
+        if self.next_access.0 <= os::now() {
+            let is_due = std::mem::take(&mut self.is_due);
+            self.next_access = (os::now() + latency, self.run_journal_threads(is_due));
+        }
+        self.next_access.1
     }
 
     fn accept_clients(&mut self) {
