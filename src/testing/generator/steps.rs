@@ -88,6 +88,7 @@ impl World {
                 }
             }
             Step::Listen(listeners) => self.add_listeners(listeners)?,
+            Step::LeaveWills { node, count } => self.leave_wills(node, count)?,
             Step::Neglect { node, count, part } => self.neglect(node, count, part)?,
             Step::Sweep { node, queue } => routes::check(self, node, queue)?,
             Step::Stall { client } => self.stall(client),
@@ -176,6 +177,22 @@ impl World {
         let can_settle = profile.protocol != Protocol::Mqtt || settling == Settling::Never;
         let settling = if can_settle && !settling.is_worker() { settling } else { Settling::Acknowledge };
         self.add_client(profile, [Task::Consume { queue, prefetch, settling, is_selective: false }]);
+    }
+
+    fn leave_wills(&mut self, node: usize, count: u64) -> Checked {
+        const AT_ONCE: u64 = 100;
+        let (first, profile) =
+            (self.clients.len(), Profile { protocol: Protocol::Mqtt, ..Profile::administrator(node) });
+        // The wills fill the share that all of them have.
+        self.model.has_quota = true;
+        (0..AT_ONCE).for_each(|_| _ = self.add_client(profile, []));
+        for _ in 0..count / AT_ONCE {
+            self.clients[first..].iter_mut().for_each(|client| client.tasks.push_back(Task::LeaveWill));
+            if !self.run_until(1_000, |world| !world.clients[first..].iter().any(|it| it.is_waiting()))? {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn add_listeners(&mut self, listeners: Listeners) -> Checked {

@@ -151,6 +151,7 @@ impl Plan {
                 self.check_node(*node).and(self.check_queue(*queue))
             }
             LeakChannels { node, .. }
+            | LeaveWills { node, .. }
             | Listen(Listeners { node, .. })
             | Neglect { node, .. }
             | Fault { node, .. }

@@ -1,6 +1,6 @@
 //! An AMQP 0-10 client. Unless it is a worker, it consumes in a session of its own.
 
-use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
+use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS, KEEPER, LISTENER, SELECTOR};
 use crate::model::{Message, Outcome};
 use crate::plan::{Harm, Profile, Publishing, Queue, User};
 use crate::report::{Checked, violation};
@@ -78,6 +78,12 @@ fn is_flagged(header: &[u8]) -> Checked<bool> {
     Ok(is_flagged)
 }
 
+fn selector(is_selective: bool) -> Vec<u8> {
+    codec::map_of(usize::from(is_selective), |out| {
+        is_selective.then(|| codec::put_text_entry(out, "x-filter-jms-selector", SELECTOR));
+    })
+}
+
 fn xid(id: &str) -> Option<dtx::Xid<'_>> {
     Some(dtx::Xid { format: Some(1), global_id: Some(id.as_bytes()), branch_id: Some(b"1") })
 }
@@ -148,23 +154,23 @@ impl Amqp010 {
         }
     }
 
-    fn listen(&mut self, number: usize, output: &mut Vec<u8>) {
+    /// Declares, binds and consumes from an exclusive queue. JMS repeats the selector of a topic in its binding.
+    fn listen(&mut self, (prefix, number): (&str, usize), is_selective: bool, output: &mut Vec<u8>) {
         let (name, session) =
-            (format!("listener.{}.{number}", self.connection), &mut self.sessions[CONSUMING]);
-        let queue = Some(&*name);
+            (format!("{prefix}{}.{number}", self.connection), &mut self.sessions[CONSUMING]);
+        let (queue, selector) = (Some(&*name), selector(is_selective && prefix != KEEPER));
         session.send(
             &queue::Declare { queue, exclusive: true, auto_delete: true, ..Default::default() },
             false,
             output,
         );
-        let binding = exchange::Bind {
-            queue,
-            exchange: Some("amq.topic"),
-            binding_key: Some("#"),
-            ..Default::default()
-        };
-        session.send(&binding, false, output);
-        self.subscribe(number, &name, (0, false), output);
+        let arguments = Some(Map::from_content(&selector));
+        session.send(
+            &exchange::Bind { queue, exchange: Some("amq.topic"), binding_key: Some("#"), arguments },
+            false,
+            output,
+        );
+        self.subscribe(number, (&name, true), (0, false, is_selective), output);
     }
 
     fn on_connection_frame(&mut self, frame: &Frame<'_>, output: &mut Vec<u8>) -> Checked<Option<Event>> {
@@ -256,15 +262,24 @@ impl Amqp010 {
     fn subscribe(
         &mut self,
         consumer: usize,
-        queue: &str,
-        (prefetch, acknowledges): (u16, bool),
+        (queue, exclusive): (&str, bool),
+        (prefetch, acknowledges, is_selective): (u16, bool, bool),
         output: &mut Vec<u8>,
     ) {
         let (name, acquire_mode) = (consumer.to_string(), Some(AcquireMode::PRE_ACQUIRED));
         let (queue, destination) = (Some(queue), Some(&*name));
         let accept_mode = Some(if acknowledges { AcceptMode::EXPLICIT } else { AcceptMode::NONE });
-        let subscribe =
-            message::Subscribe { queue, destination, accept_mode, acquire_mode, ..Default::default() };
+        let selector = selector(is_selective);
+        let arguments = Some(Map::from_content(&selector));
+        let subscribe = message::Subscribe {
+            queue,
+            destination,
+            accept_mode,
+            acquire_mode,
+            exclusive,
+            arguments,
+            ..Default::default()
+        };
         self.ask(self.consuming, &subscribe, output);
         let messages = if prefetch == 0 || !acknowledges { UNLIMITED } else { prefetch.into() };
         for (unit, value) in [(CreditUnit::BYTE, UNLIMITED), (CreditUnit::MESSAGE, messages)] {
@@ -309,13 +324,21 @@ impl Codec for Amqp010 {
                 };
                 session.complete_all(output);
             }
-            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker, .. } => {
+            Command::Consume { consumer, queue, prefetch, acknowledges, is_worker, is_selective } => {
                 self.consuming = if is_worker { PUBLISHING } else { CONSUMING };
-                self.subscribe(consumer, &queue.name, (prefetch, acknowledges), output);
+                self.subscribe(
+                    consumer,
+                    (&queue.name, false),
+                    (prefetch, acknowledges, is_selective),
+                    output,
+                );
             }
             Command::Tamper(queue, harm) => self.tamper(queue, harm, output),
-            Command::Listen { subscriptions, .. } => {
-                (0..subscriptions as usize).for_each(|it| self.listen(it, output))
+            Command::Listen { subscriptions, is_selective } => {
+                (0..subscriptions as usize).for_each(|it| self.listen((LISTENER, it), is_selective, output));
+                if is_selective && subscriptions == 1 {
+                    self.listen((KEEPER, 1), true, output);
+                }
             }
             Command::Commit | Command::Prepare | Command::Rollback if self.profile.has_branches() => {
                 self.end_branch(&command, output)

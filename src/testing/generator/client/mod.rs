@@ -17,7 +17,7 @@ mod socket;
 mod stomp;
 
 pub use mqtt::SessionState;
-pub use protocol::Properties;
+pub use protocol::{KEEPER, LISTENER, Properties};
 pub use publishing::next_address;
 pub use socket::Socket;
 
@@ -63,6 +63,8 @@ pub enum Task {
         is_selective: bool,
     },
     Tamper(usize, Harm),
+    /// Connects over MQTT with a large will that is due tomorrow, and leaves.
+    LeaveWill,
     ReadRetained,
     Close,
     Commit,

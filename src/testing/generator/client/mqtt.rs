@@ -1,5 +1,6 @@
 //! An MQTT client. It consumes from its stored session or from one subscription, and finishes exchanges with QoS 2 after a reconnect.
 
+use super::Task;
 use super::protocol::{Codec, Command, Event, HEARTBEAT_SECONDS};
 use crate::bug::Bug;
 use crate::model::{Message, Model, Outcome};
@@ -48,6 +49,8 @@ const TOO_LARGE: u8 = 0x95;
 const QUOTA_EXCEEDED: u8 = 0x97;
 /// The publishes that it leaves unacknowledged, which is less than the broker's Receive Maximum.
 const IN_FLIGHT: usize = 100;
+/// It fits into the bytes that a client may send before its login.
+const LARGE_WILL: usize = 7_800;
 /// The connections in which a client of MQTT 3 sends one publish.
 const ATTEMPTS: u32 = 4;
 
@@ -75,6 +78,7 @@ pub struct Mqtt {
     consumes: bool,
     /// Its topic and its body.
     will: Option<(String, Vec<u8>)>,
+    has_late_will: bool,
     state: Rc<RefCell<SessionState>>,
 }
 
@@ -116,8 +120,10 @@ fn answer(first: u8, id: u16) -> Vec<u8> {
 }
 
 impl Mqtt {
-    /// `victim` is the queue of another client's session, whose id it uses.
-    pub fn new(connection: usize, victim: Option<usize>, model: &mut Model) -> Mqtt {
+    /// The CONNECT carries out some tasks, so it needs the first one.
+    pub fn new(connection: usize, first: Option<&Task>, model: &mut Model) -> Mqtt {
+        let victim = if let Some(Task::Tamper(queue, _)) = first { Some(*queue) } else { None };
+        let waits = matches!(first, Some(Task::LeaveWill));
         let (profile, will) = (model.connections[connection].profile, model.connections[connection].will);
         let session = profile.session.map(|queue| &model.queues[queue]);
         let id = session
@@ -142,11 +148,21 @@ impl Mqtt {
             let message = &model.messages[number];
             (topic(model.route(&message.address).1), content::body(number, message.size))
         });
+        let will = will.or(waits.then(|| ("tomorrow".to_owned(), vec![0; LARGE_WILL])));
         let (id, has_session) = (
             id.map_or_else(|| connection.to_string(), str::to_owned),
             session.is_some_and(|it| it.is_declared && !it.may_be_gone),
         );
-        Mqtt { profile, connection, id, has_session, consumes: profile.session.is_some(), will, state }
+        Mqtt {
+            profile,
+            connection,
+            id,
+            has_session,
+            consumes: profile.session.is_some(),
+            will,
+            has_late_will: waits,
+            state,
+        }
     }
 
     fn put_properties(&self, properties: &[u8], output: &mut Vec<u8>) {
@@ -313,6 +329,7 @@ impl Codec for Mqtt {
             // This is about half a year.
             Some(_) if is_unusual => &[SESSION_EXPIRY, 1, 0, 0, 0, RECEIVE_MAXIMUM, 0, 2],
             Some(_) => &[SESSION_EXPIRY, 0xFF, 0xFF, 0xFF, 0xFF],
+            None if self.has_late_will => &[SESSION_EXPIRY, 0, 2, 0, 0],
             None => &[],
         };
         let will = WILL_WITH_QOS_1 | if Bug::WillNotRetained.is_planted() { 0 } else { WILL_RETAIN };
@@ -325,7 +342,8 @@ impl Codec for Mqtt {
         self.put_properties(expiry, &mut packet);
         put_text(&self.id, &mut packet);
         if let Some((topic, body)) = &self.will {
-            self.put_properties(if is_unusual { &[WILL_DELAY, 0, 0, 0, 1] } else { &[] }, &mut packet);
+            let delay = [WILL_DELAY, 0, 2 * u8::from(self.has_late_will), 0, 1];
+            self.put_properties(if is_unusual || self.has_late_will { &delay } else { &[] }, &mut packet);
             put_text(topic, &mut packet);
             put_text(body, &mut packet);
         }

@@ -5,6 +5,10 @@ use crate::plan::{Harm, Queue, Start};
 use crate::report::Checked;
 
 pub const HEARTBEAT_SECONDS: u16 = 10;
+/// The beginnings of the names of a listener's queues in AMQP 0-10. The second one is no subscription, so it must keep
+/// what its selector refuses.
+pub const LISTENER: &str = "listener.";
+pub const KEEPER: &str = "keeper.";
 /// It selects the messages whose keys end in 0.
 pub const SELECTOR: &str = "key LIKE '%0'";
 

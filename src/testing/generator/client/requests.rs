@@ -22,7 +22,7 @@ pub(super) struct Request {
 
 impl Session {
     fn has_selectors(&self) -> bool {
-        matches!(self.profile.protocol, Protocol::Amqp091 | Protocol::Stomp)
+        matches!(self.profile.protocol, Protocol::Amqp091 | Protocol::Amqp010 | Protocol::Stomp)
     }
 
     /// Whether the broker must refuse a task.
@@ -120,6 +120,7 @@ impl Session {
                 model.connections[self.connection].subscriptions = Some(subscriptions);
                 return self.tell(Command::Listen { subscriptions, is_selective });
             }
+            Task::LeaveWill => return self.is_closed = true,
             Task::Tamper(queue, harm) => return self.tell(Command::Tamper(&model.queues[queue].queue, harm)),
             Task::Declare(_) | Task::Count(_) | Task::Get { .. } | Task::ReadRetained => Vec::new(),
         };
@@ -189,6 +190,7 @@ impl Session {
             | Task::Settle(_)
             | Task::Listen { .. }
             | Task::Tamper(..)
+            | Task::LeaveWill
             | Task::ReadRetained
             | Task::OpenChannels(_) => {}
         }
@@ -226,7 +228,8 @@ fn command<'a>(task: &Task, model: &'a Model, connection: usize) -> Command<'a> 
         | Task::Poll { .. }
         | Task::Settle(_)
         | Task::Listen { .. }
-        | Task::Tamper(..) => Command::RoundTrip,
+        | Task::Tamper(..)
+        | Task::LeaveWill => Command::RoundTrip,
         Task::ReadRetained => Command::ReadRetained,
         Task::Close => Command::Close,
         Task::OpenChannels(count) => Command::OpenChannels(count),

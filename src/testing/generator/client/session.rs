@@ -53,8 +53,7 @@ impl Session {
                 let will = status(profile)
                     .map(|(batch, address)| model.publish(connection, &batch, address, os::now()));
                 model.connections[connection].will = will;
-                let victim = if let Some(Task::Tamper(queue, _)) = first { Some(*queue) } else { None };
-                Box::new(Mqtt::new(connection, victim, model))
+                Box::new(Mqtt::new(connection, first, model))
             }
             Protocol::Stomp => Box::new(Stomp::new(profile)),
         };
@@ -232,7 +231,11 @@ impl Session {
             }
             Event::Blocked(is_blocked) => model.connections[self.connection].is_blocked = is_blocked,
             Event::Closed { code, text } => {
-                let is_forbidden = self.request.as_ref().is_some_and(|it| it.is_forbidden);
+                let is_forbidden = self.request.as_ref().is_some_and(|it| it.is_forbidden)
+                    || model
+                        .messages
+                        .iter()
+                        .any(|it| it.connection == self.connection && it.status == Status::FORBIDDEN);
                 return access::check_refusal(model, (self.profile.user, is_forbidden), code, &text);
             }
         }

@@ -251,7 +251,7 @@ impl Drawer {
         self.fan_out += connections * subscriptions;
         Step::Listen(Listeners {
             node: self.node(),
-            protocol: self.pick(&[Amqp091, Amqp010, Amqp10, Mqtt, Mqtt, Stomp, Stomp]),
+            protocol: self.pick(&[Amqp091, Amqp010, Amqp010, Amqp10, Mqtt, Mqtt, Stomp, Stomp]),
             connections,
             subscriptions,
             is_selective: self.random.one_in(2),

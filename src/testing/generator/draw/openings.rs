@@ -4,7 +4,8 @@
 use super::Focus;
 use super::steps::Drawer;
 use crate::plan::{
-    Action, Batch, Condition, Fault, MIB, Order, Profile, Protocol, Queue, Settling, Start, Step, User,
+    Action, Batch, Condition, Fault, Listeners, MIB, Order, Profile, Protocol, Publishing, Queue, Settling,
+    Start, Step, User,
 };
 
 impl Drawer {
@@ -12,8 +13,11 @@ impl Drawer {
         for queue in self.subscriptions() {
             self.subscribe(queue);
         }
-        if self.plan.queues[0].pattern.is_some() && self.random.one_in(10) {
+        if self.plan.queues[0].pattern.is_some() && self.random.one_in(6) {
             self.add(Self::listen);
+        }
+        if self.plan.queues[0].copies > 100 && self.random.one_in(2) {
+            self.recover_wide_transaction();
         }
         let focuses = self.mix.chosen.clone();
         let first = self.random.below(focuses.len().max(1) as u64) as usize;
@@ -112,13 +116,18 @@ impl Drawer {
             let client = self.any_client();
             self.push_consumer(client, &[Settling::Never, Settling::Mixed]);
         }
-        match self.random.below(4) {
+        match self.random.below(5) {
             0 => self.add(Self::operate),
+            4 => {
+                let limit = [("x-max-length".to_owned(), self.pick(&[0, 3]).into())].into();
+                self.push_order(0, Action::SetPolicy { is_operator: false, settings: limit });
+            }
             1 => {
                 self.push_order(0, Action::Delete);
                 self.add_all(&[Self::declare, Self::publish]);
             }
-            _ => self.add_all(&[Self::configure, Self::wait]),
+            2 => self.add_all(&[Self::configure, Self::wait]),
+            _ => self.add_all(&[Self::configure, Self::configure, Self::wait]),
         }
     }
 
@@ -344,8 +353,42 @@ impl Drawer {
             self.push(Step::Publish { client, batch });
             return self.add(Self::neglect);
         }
-        self.add(Self::listen);
-        self.add_any(&[Self::publish, Self::fill_memory, Self::retain, Self::retain]);
+        match self.random.below(12) {
+            0 if self.plan.nodes == 1 => self.push(Step::LeaveWills { node: 0, count: 10_000 }),
+            1..4 => self.read_retained_slowly(),
+            _ => {
+                self.add(Self::listen);
+                self.add_any(&[Self::publish, Self::fill_memory, Self::retain, Self::retain]);
+            }
+        }
+    }
+
+    /// Devices subscribe to large retained messages, and do not read them.
+    fn read_retained_slowly(&mut self) {
+        let [mut retain, mut listen] = [self.retain(), self.listen()];
+        if let (Step::Publish { batch, .. }, Step::Listen(listeners)) = (&mut retain, &mut listen) {
+            (batch.count, batch.size, batch.padding, batch.is_spread) =
+                (6, 500_000, 0, self.dead_letter_queue(0).is_none());
+            *listeners = Listeners {
+                protocol: Protocol::Mqtt,
+                connections: 40,
+                subscriptions: 1,
+                stalls: true,
+                ..*listeners
+            };
+        }
+        self.plan.steps.extend([retain, listen]);
+    }
+
+    /// The broker starts again with a transaction that has reached many queues.
+    fn recover_wide_transaction(&mut self) {
+        let client = self.plan.clients.len();
+        self.plan.clients.push(Profile { publishing: Publishing::Transactions, ..Profile::administrator(0) });
+        let (size, topic) = (self.pick(&[1_000, 3_000, 10_000]), Some("a.b".to_owned()));
+        let batch = Batch { topic, count: 450_000 / size, size, is_persistent: true, ..Batch::default() };
+        self.push(Step::Publish { client, batch });
+        let crash = self.crash();
+        self.push(crash);
     }
 
     /// The volume fills with messages, or with their dead letters.

@@ -74,6 +74,18 @@ impl Drawer {
         Some(Action::Update([name].into_iter().chain(key).map(|name| (name, Value::Null)).collect()))
     }
 
+    /// Whether the last policy that was set for a queue is an operator policy, if there is one.
+    fn last_policy(&self, queue: usize) -> Option<bool> {
+        self.plan.steps.iter().rev().find_map(|step| match step {
+            Step::Administer(it) | Step::Preview(it)
+                if let Action::SetPolicy { is_operator, .. } = it.action =>
+            {
+                (it.queue == queue).then_some(is_operator)
+            }
+            _ => None,
+        })
+    }
+
     pub(super) fn configure(&mut self) -> Step {
         let (queue, is_operator) = (self.queue(), self.random.one_in(4));
         let has_route = self.dead_letter_queue(queue).is_some();
@@ -92,8 +104,8 @@ impl Drawer {
             5 if let Some(removal) = self.remove_argument(queue) => removal,
             6 if has_route => Action::DeleteExchange,
             7 if !is_operator => Action::Overrule(settings),
-            0 => Action::DeletePolicy { is_operator },
-            1 | 2 => Action::SetPolicy { is_operator, settings },
+            0 | 3 if let Some(is_operator) = self.last_policy(queue) => Action::DeletePolicy { is_operator },
+            0..3 => Action::SetPolicy { is_operator, settings },
             _ => {
                 settings
                     .values_mut()

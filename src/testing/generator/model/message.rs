@@ -52,6 +52,7 @@ pub struct Message {
 }
 
 impl Status {
+    pub const FORBIDDEN: Status = Status::Void("its publisher had no permission");
     pub const NACKED: Status = Status::Void("it was nacked");
     pub const RETURNED: Status = Status::Void("it was returned");
 

@@ -129,7 +129,7 @@ impl Model {
         let (number, Profile { user, protocol, publishing, is_mqtt_3, .. }) =
             (self.messages.len(), self.connections[connection].profile);
         let status = if self.forbids_publish(user, &address) {
-            Status::Void("its publisher had no permission")
+            Status::FORBIDDEN
         } else if batch.is_forged {
             Status::Void("it had the id of another user")
         } else if address == Address::MissingExchange {
@@ -286,7 +286,8 @@ impl Model {
     pub fn forget_reads(&mut self, queue: usize) {
         let entries = self.messages.iter_mut().filter_map(|message| message.entry_mut(queue));
         for entry in entries.filter(|_| self.queues[queue].is_stream()) {
-            entry.deliveries.iter_mut().for_each(|delivery| delivery.outcome = Outcome::Held);
+            let reads = entry.deliveries.iter_mut().filter(|it| it.queue == queue);
+            reads.for_each(|delivery| delivery.outcome = Outcome::Held);
         }
     }
 

@@ -80,7 +80,7 @@ pub fn check_delivery(model: &Model, profile: Profile, message: usize) -> Checke
     Ok(())
 }
 
-/// `is_forbidden` says that the client waits for a request that must fail.
+/// `is_forbidden` says that the client has sent something that must fail.
 pub fn check_refusal(
     model: &Model,
     (user, is_forbidden): (User, bool),

@@ -3,7 +3,7 @@
 
 use super::definitions;
 use super::reasons::Reasons;
-use crate::client::Client;
+use crate::client::{Client, KEEPER, LISTENER};
 use crate::model::{Address, Entry, Message, Model, Outcome, Status, TOLERANCE};
 use crate::plan::{DELAYED_EXCHANGE, Fault, Role, Step};
 use crate::report::{Checked, reach, record};
@@ -18,12 +18,16 @@ fn has_left(reasons: &Reasons<'_>, message: &Message, entry: &Entry) -> bool {
     let is_settled = entry.deliveries.last().is_some_and(|it| {
         matches!(it.outcome, Outcome::Consumed | Outcome::Rejected) && reasons.model.is_heard(it)
     });
+    // Dead letters need the share for deliveries, which consumers that do not read may hold.
+    let may_wait = reasons.may_be_short
+        && reasons.state.has("x-dead-letter-exchange")
+        && reasons.model.connections.iter().any(|it| it.is_doubtful() && !it.has_ended);
     entry.is_purged
         || (is_settled
             && reasons.state.retries == 0
             && !reasons.state.may_time_out()
             && !reasons.state.is_moving)
-        || reasons.has_expired(message, entry, reasons.now)
+        || (reasons.has_expired(message, entry, reasons.now) && !may_wait)
 }
 
 /// The ready and the unacknowledged messages that a queue may have.
@@ -189,19 +193,39 @@ pub fn check_after_outage(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// The queue of a topic subscription keeps nothing for a subscriber that reads, not even what its selector refuses.
-pub fn check_subscriptions(world: &mut World) -> Checked {
-    let is_growing = |queue: &Value| {
-        queue["name"].as_str().is_some_and(|it| it.starts_with("stomp-subscription-"))
-            && queue["messages"].as_u64() > Some(0)
+/// Whether a listener's selector has refused a message that its queue must still have.
+fn must_keep(model: &Model, name: &str) -> bool {
+    let connection = name.strip_prefix(KEEPER).and_then(|it| it.split('.').next()?.parse::<usize>().ok());
+    let is_kept = |it: &Message, connection: usize| {
+        it.status == Status::Confirmed
+            && it.connection > connection
+            && matches!(it.address, Address::Topic(_))
+            && (it.delay, it.time_to_live) == (0, None)
+            && !it.key.is_multiple_of(10)
+            && !model.connections[it.connection].profile.is_mqtt_3
     };
+    model.is_undisturbed() && connection.is_some_and(|at| model.messages.iter().any(|it| is_kept(it, at)))
+}
+
+/// The queue of a topic subscription keeps nothing for a subscriber that reads, not even what its selector refuses. Any
+/// other queue keeps that.
+pub fn check_subscriptions(world: &mut World) -> Checked {
     let end = world.now() + UPDATED_AFTER;
-    while world.plan.steps.iter().any(|it| matches!(it, Step::Listen(_)))
-        && let listed = world.get::<Vec<Value>>(world.healthy_node(), "/api/queues?columns=name,messages")?
-        && let Some(queue) = listed.iter().find(|it| is_growing(it))
-    {
+    while world.plan.steps.iter().any(|it| matches!(it, Step::Listen(_))) {
+        let listed: Vec<Value> = world.get(world.healthy_node(), "/api/queues?columns=name,messages")?;
+        let problem =
+            listed.iter().find_map(|queue| match (queue["name"].as_str()?, queue["messages"].as_u64()?) {
+                (name, 1..) if name.starts_with("stomp-subscription-") || name.starts_with(LISTENER) => {
+                    Some(("census: the queue of a subscription keeps messages", queue))
+                }
+                (name, 0) if must_keep(&world.model, name) => {
+                    Some(("fate: a queue drops what a selector refuses", queue))
+                }
+                _ => None,
+            });
+        let Some((condition, queue)) = problem else { break };
         if world.now() > end {
-            record("census: the queue of a subscription keeps messages", queue);
+            record(condition, queue);
             break;
         }
         world.run_until(1_000, |_| false)?;

@@ -245,9 +245,9 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
         match explain(&chain, (number, message, entry)) {
             Ok((position, reason)) => {
                 let is_by_limit = position == 0 && matches!(reason, "expired" | Reasons::LENGTH_LIMIT);
-                losses.by_limits += u64::from(
-                    is_by_limit && is_plain && number < promised && !chain[0].may_be_delivered(entry),
-                );
+                // A lower length limit counts the unacknowledged messages too.
+                let is_announced = reason == Reasons::LENGTH_LIMIT || !chain[0].may_be_delivered(entry);
+                losses.by_limits += u64::from(is_by_limit && is_plain && number < promised && is_announced);
                 losses.in_retry_queue += u64::from(
                     position == 1 && reason == "expired" && has_awaited_change(&chain, message, entry),
                 );

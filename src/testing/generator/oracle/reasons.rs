@@ -26,7 +26,7 @@ pub struct Reasons<'a> {
     pub source: &'a QueueState,
     pub now: u64,
     pub may_be_full: bool,
-    may_be_short: bool,
+    pub may_be_short: bool,
     /// The first of the messages that a stream certainly keeps.
     first_retained: Option<usize>,
     /// Whether only the credit of its consumers limits its deliveries.

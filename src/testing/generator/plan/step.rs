@@ -46,7 +46,7 @@ pub struct Listeners {
     pub connections: u64,
     /// Those of each connection.
     pub subscriptions: u64,
-    /// Whether those of STOMP have a selector.
+    /// Whether those of AMQP 0-10 and STOMP have a selector.
     pub is_selective: bool,
     /// Whether the connections then stop reading.
     pub stalls: bool,
@@ -136,6 +136,11 @@ pub enum Step {
         settling: Settling,
     },
     Listen(Listeners),
+    /// So many devices leave a large will that is due tomorrow.
+    LeaveWills {
+        node: usize,
+        count: u64,
+    },
     /// So many connections to the HTTP API stay open until the plan ends.
     Neglect {
         node: usize,

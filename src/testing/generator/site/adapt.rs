@@ -25,7 +25,11 @@ pub fn for_processes(mut plan: Plan) -> Plan {
             Step::Listen(listeners) if listeners.connections * listeners.subscriptions.max(1) > 10 => {
                 return false;
             }
-            Step::LeakChannels { .. } | Step::Crowd { .. } | Step::Neglect { .. } | Step::Restore => {
+            Step::LeakChannels { .. }
+            | Step::Crowd { .. }
+            | Step::Neglect { .. }
+            | Step::LeaveWills { .. }
+            | Step::Restore => {
                 return false;
             }
             _ => {}
