@@ -240,7 +240,7 @@ impl OpenConnections {
             endpoints,
             transport,
             connected_at: now,
-            outbox: Arc::new(Outbox::new(self.deliveries.clone())),
+            outbox: Arc::new(Outbox::new(self.deliveries.clone(), self.next)),
             description: ArcSwapOption::empty(),
 
             arriving: AtomicU64::new(0),

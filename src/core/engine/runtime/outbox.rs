@@ -39,6 +39,8 @@ pub struct Outbox {
     held: Mutex<VecDeque<(Position, Event)>>,
     /// Counts the deliveries until they are encoded.
     account: MemoryAccount,
+    /// The id of its connection.
+    pub(crate) connection: u64,
 }
 
 #[derive(Debug, Default)]
@@ -81,8 +83,8 @@ impl Contents {
 pub(crate) struct Closed;
 
 impl Outbox {
-    pub(crate) fn new(account: MemoryAccount) -> Outbox {
-        Outbox { account, ..Outbox::default() }
+    pub(crate) fn new(account: MemoryAccount, connection: u64) -> Outbox {
+        Outbox { account, connection, ..Outbox::default() }
     }
 
     pub(crate) fn account(&self) -> &MemoryAccount {

@@ -480,7 +480,7 @@ impl Store {
     /// Send an event to a connection when the record at that position is on disk.
     pub(crate) fn send_when_durable(&self, outbox: &Arc<Outbox>, position: Position, event: Event) {
         self.durability_waits.send_when_durable(outbox, position, event);
-        self.share_sync(Arc::as_ptr(outbox).addr(), position, group_commit::MAX_BYTES);
+        self.share_sync(outbox.connection as usize, position, group_commit::MAX_BYTES);
     }
 
     /// Like [`Store::hurry`], but other waiters that are ready may join the sync.
