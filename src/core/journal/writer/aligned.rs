@@ -57,10 +57,12 @@ impl Memory {
         }
     }
 
-    /// The index of the first aligned byte.
-    fn start(&self) -> usize {
-        let alignment = if matches!(self, Self::Huge(_)) { HUGE } else { BLOCK };
-        self.bytes().as_ptr().align_offset(alignment).min(self.bytes().len())
+    /// The indexes of the first aligned byte, and of the end of the room behind it. The size of that room does not depend
+    /// on the address, so that a simulation allocates the same in each run.
+    fn room(&self) -> (usize, usize) {
+        let (bytes, alignment) = (self.bytes(), if matches!(self, Self::Huge(_)) { HUGE } else { BLOCK });
+        let start = bytes.as_ptr().align_offset(alignment).min(bytes.len());
+        (start, start + bytes.len().saturating_sub(alignment))
     }
 }
 
@@ -71,13 +73,15 @@ pub struct Aligned {
     start: usize,
     /// The index behind the last byte.
     end: usize,
+    /// The highest value of `end` in this memory.
+    limit: usize,
 }
 
 impl Aligned {
     /// Start with this many zeros, in the memory of an earlier one.
     pub fn new(memory: Memory, zeros: usize) -> Self {
-        let start = memory.start();
-        let mut aligned = Self { memory, start, end: start };
+        let (start, limit) = memory.room();
+        let mut aligned = Self { memory, start, end: start, limit };
         aligned.reserve(zeros);
         aligned.end += zeros;
         aligned.bytes_mut().fill(0);
@@ -92,7 +96,7 @@ impl Aligned {
     }
 
     fn reserve(&mut self, more: usize) {
-        if self.memory.bytes().len() - self.end < more {
+        if self.limit - self.end < more {
             self.grow(more);
         }
     }
@@ -101,10 +105,10 @@ impl Aligned {
     #[cold]
     fn grow(&mut self, more: usize) {
         let larger = Memory::with_room((self.len() + more).max(2 * self.len()).max(BLOCK));
-        let (start, length) = (larger.start(), self.len());
+        let ((start, limit), length) = (larger.room(), self.len());
         let before = std::mem::replace(&mut self.memory, larger);
         self.memory.bytes_mut()[start..start + length].copy_from_slice(&before.bytes()[self.start..self.end]);
-        (self.start, self.end) = (start, start + length);
+        (self.start, self.end, self.limit) = (start, start + length, limit);
     }
 
     pub fn bytes(&self) -> &[u8] {
