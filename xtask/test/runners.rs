@@ -169,7 +169,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Simulation(scenario) => (simulation(job, root, scenario), reports::simulation),
         Runner::Generator => {
             let binary = BROKER.path(root, "dev").with_file_name(sim::GENERATOR);
-            (program(&binary, &["--from=0", "--seeds=12", "--twice"], root), reports::simulation)
+            (program(&binary, &["--from=7", "--seeds=12", "--twice"], root), reports::simulation)
         }
         Runner::Fuzz => {
             let xtask = std::env::current_exe().map_err(|source| io(root, source))?;

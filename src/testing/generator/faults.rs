@@ -86,21 +86,7 @@ impl World {
             }
         }
         let lasts = self.model.is_cluster || self.site.is_running(node);
-        if lasts
-            && !matches!(
-                fault,
-                Fault::Pause(_)
-                    | Fault::CutLink(_)
-                    | Fault::Outage
-                    | Fault::LostMajority
-                    | Fault::BrokenLinks
-                    | Fault::Rebalance
-            )
-        {
-            Ok(())
-        } else {
-            self.heal()
-        }
+        if lasts && !fault.ends_by_itself() { Ok(()) } else { self.heal() }
     }
 
     /// Removes a node from its cluster, and may start it again with an empty disk.

@@ -196,6 +196,17 @@ impl Amqp091 {
         }
     }
 
+    fn settle(&self, delivery_tag: u64, outcome: Outcome, output: &mut Vec<u8>) {
+        let (channel, multiple, requeue) = (self.consuming, false, outcome == Outcome::Requeued);
+        if outcome == Outcome::Consumed {
+            encode_method(output, channel, &basic::Ack { delivery_tag, multiple });
+        } else if self.profile.is_unusual {
+            encode_method(output, channel, &basic::Nack { delivery_tag, multiple, requeue });
+        } else {
+            encode_method(output, channel, &basic::Reject { delivery_tag, requeue });
+        }
+    }
+
     fn begin_delivery(&mut self, consumer: usize, tag: u64, is_flagged: bool, key: &str) {
         let (tag, details) = (tag.to_string(), Details { key: Some(key.to_owned()), ..Details::default() });
         self.content =
@@ -291,21 +302,7 @@ impl Codec for Amqp091 {
                     self.unconfirmed.insert(self.last_confirm, number);
                 }
             }
-            Command::Settle { tag, outcome } => {
-                let delivery_tag = tag.parse().unwrap_or_default();
-                let requeue = outcome == Outcome::Requeued;
-                if outcome == Outcome::Consumed {
-                    encode_method(output, self.consuming, &basic::Ack { delivery_tag, multiple: false });
-                } else if self.profile.is_unusual {
-                    encode_method(
-                        output,
-                        self.consuming,
-                        &basic::Nack { delivery_tag, multiple: false, requeue },
-                    );
-                } else {
-                    encode_method(output, self.consuming, &basic::Reject { delivery_tag, requeue });
-                }
-            }
+            Command::Settle { tag, outcome } => self.settle(tag.parse().unwrap_or_default(), outcome, output),
             Command::AcknowledgeAll(tag) => {
                 let delivery_tag = tag.parse().unwrap_or_default();
                 encode_method(output, self.consuming, &basic::Ack { delivery_tag, multiple: true });

@@ -82,6 +82,17 @@ fn encode(message: &Message, to: Option<&str>, body: &[u8]) -> Vec<u8> {
     })
 }
 
+/// The size of the first frame of a transfer, and a frame with this state to replace it.
+fn with_state(frames: &[u8], state: &[u8]) -> Option<(usize, Vec<u8>)> {
+    let first = frame::read(frames, FRAME_MAX as usize).ok()??;
+    let (mut reader, mut output) = (Reader::new(first.body), Vec::new());
+    let transfer: Transfer<'_> = reader.descriptor().and_then(|_| reader.fields()).ok()?;
+    frame::write(&mut output, AMQP, CHANNEL, &Transfer { state: Some(Encoded(state)), ..transfer });
+    output.extend(reader.rest());
+    frame::set_size(&mut output, 0);
+    Some((first.size, output))
+}
+
 /// Whether the message may have been delivered before.
 fn is_flagged(message: &[u8]) -> Checked<bool> {
     let mut reader = Reader::new(message);
@@ -165,17 +176,8 @@ impl Amqp10 {
         let start = output.len();
         self.session.send(sender, is_settled, &[message], output);
         self.next_id += 1;
-        let Some(state) = self.in_transaction(None) else { return };
-        let frames = output.split_off(start);
-        let first =
-            frame::read(&frames, FRAME_MAX as usize).ok().flatten().expect("the session has written a frame");
-        let mut reader = Reader::new(first.body);
-        let transfer: Transfer<'_> =
-            reader.descriptor().and_then(|_| reader.fields()).expect("it is a transfer");
-        frame::write(output, AMQP, CHANNEL, &Transfer { state: Some(Encoded(&state)), ..transfer });
-        output.extend(reader.rest());
-        frame::set_size(&mut output[start..], 0);
-        output.extend(&frames[first.size..]);
+        let first = self.in_transaction(None).and_then(|state| with_state(&output[start..], &state));
+        first.into_iter().for_each(|(replaced, frame)| drop(output.splice(start..start + replaced, frame)));
     }
 
     /// Sends a request to the coordinator, as soon as its link has credit.

@@ -93,22 +93,16 @@ impl Session {
                 (0..count).for_each(|_| tasks.push_front(Task::Get { consumer: consumers.len() }));
                 return consumers.push(consumer(queue, settling, None));
             }
+            // The library for AMQP 1.0 drops the deliveries of a link that it has detached.
+            Task::Cancel if matches!(self.profile.protocol, Protocol::Amqp10 | Protocol::Mqtt) => return,
             Task::Cancel => {
-                let newest = consumers.last_mut().filter(|it| it.is_active());
-                // The library for AMQP 1.0 drops the deliveries of a link that it has detached.
-                let can_cancel = !matches!(self.profile.protocol, Protocol::Amqp10 | Protocol::Mqtt);
-                let Some(newest) = newest.filter(|_| can_cancel) else {
-                    return;
-                };
+                let Some(newest) = consumers.last_mut().filter(|it| it.is_active()) else { return };
                 newest.cancel();
                 Vec::new()
             }
             Task::Read { queue, start, settling } => {
-                consumers.push(consumer(
-                    queue,
-                    settling,
-                    Some(Reader { start, next: None, count: 0, is_held: false }),
-                ));
+                let reader = Reader { start, next: None, count: 0, is_held: false };
+                consumers.push(consumer(queue, settling, Some(reader)));
                 Vec::new()
             }
             Task::Settle(settling) => return self.settle_held(settling, model),

@@ -1,7 +1,7 @@
 //! A STOMP 1.2 client. Receipts are its confirms.
 
 use super::protocol::{Codec, Command, Details, Event, HEARTBEAT_SECONDS, Properties, SELECTOR};
-use crate::model::{KEY_HEADER, Outcome, PADDING_HEADER};
+use crate::model::{KEY_HEADER, Message, Outcome, PADDING_HEADER};
 use crate::plan::{Harm, Profile, Protocol, Publishing, Queue, Role, User};
 use crate::report::{Checked, violation};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -39,6 +39,24 @@ fn source(queue: &Queue) -> String {
     };
     let lifetime = if queue.is_auto_delete { "" } else { "durable:true\nauto-delete:false\n" };
     destination(("amq.topic", pattern)) + &format!("x-queue-name:{}\n{lifetime}", escape(&queue.name))
+}
+
+/// The headers of a SEND that describe its message.
+fn properties(message: &Message) -> String {
+    let (persistent, length) = (message.is_persistent, message.size);
+    let mut headers = format!("persistent:{persistent}\ncontent-length:{length}\n");
+    headers.extend(
+        message.headers().iter().map(|(name, value)| format!("{}:{}\n", escape(name), escape(value))),
+    );
+    headers.extend(message.time_to_live.map(|time| format!("expiration:{time}\n")));
+    headers.extend(message.user_id.iter().map(|user| format!("user-id:{user}\n")));
+    if message.priority > 0 {
+        headers += &format!("priority:{}\n", message.priority);
+    }
+    if message.delay > 0 {
+        headers += &format!("{}:{}\n", message.delay_header(), message.delay);
+    }
+    headers
 }
 
 fn escape(text: &str) -> String {
@@ -111,23 +129,7 @@ impl Codec for Stomp {
         match command {
             Command::Heartbeat => output.push(b'\n'),
             Command::Publish { number, message, route, body } => {
-                let (persistent, length) = (message.is_persistent, body.len());
-                let mut headers =
-                    destination(route) + &format!("persistent:{persistent}\ncontent-length:{length}\n");
-                headers.extend(
-                    message
-                        .headers()
-                        .iter()
-                        .map(|(name, value)| format!("{}:{}\n", escape(name), escape(value))),
-                );
-                headers.extend(message.time_to_live.map(|time| format!("expiration:{time}\n")));
-                headers.extend(message.user_id.iter().map(|user| format!("user-id:{user}\n")));
-                if message.priority > 0 {
-                    headers += &format!("priority:{}\n", message.priority);
-                }
-                if message.delay > 0 {
-                    headers += &format!("{}:{}\n", message.delay_header(), message.delay);
-                }
+                let mut headers = destination(route) + &properties(message);
                 match self.profile.publishing {
                     Publishing::Plain => {}
                     Publishing::Confirms | Publishing::ExactlyOnce => {

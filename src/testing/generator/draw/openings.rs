@@ -384,8 +384,8 @@ impl Drawer {
     fn recover_wide_transaction(&mut self) {
         let client = self.plan.clients.len();
         self.plan.clients.push(Profile { publishing: Publishing::Transactions, ..Profile::administrator(0) });
-        let (size, topic) = (self.pick(&[1_000, 3_000, 10_000]), Some("a.b".to_owned()));
-        let batch = Batch { topic, count: 450_000 / size, size, is_persistent: true, ..Batch::default() };
+        let (size, topic) = (self.pick(&[1_000, 4_000, 4_000]), Some("a.b".to_owned()));
+        let batch = Batch { topic, count: 150, size, is_persistent: true, ..Batch::default() };
         self.push(Step::Publish { client, batch });
         let crash = self.crash();
         self.push(crash);

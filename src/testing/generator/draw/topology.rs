@@ -69,21 +69,7 @@ pub(super) fn draw(plan: &mut Plan, mix: &Mix, random: &mut Random) {
         }
     }
     add_copies(plan, mix, random);
-    if mix.has(Focus::Subscriptions, 20, random) {
-        plan.queues[0].pattern.get_or_insert_with(|| pick(random, &PATTERNS).to_owned());
-        (0..1 + random.below(2)).for_each(|_| plan.queues.push(subscription(plan.queues.len(), random)));
-    }
-    if mix.has(Focus::Bridges, 50, random) {
-        plan.queues[0].pattern.get_or_insert_with(|| pick(random, &PATTERNS).to_owned());
-        let (node, pattern) = (position(random, plan.nodes), Some(pick(random, &PATTERNS).to_owned()));
-        plan.queues.push(Queue {
-            name: "copies".to_owned(),
-            node,
-            pattern,
-            role: Role::Copies,
-            ..Queue::default()
-        });
-    }
+    add_subscriptions(plan, mix, random);
     plan.clients =
         (0..2 + random.below(4)).map(|_| profile(mix, random, plan.nodes, &mut plan.queues)).collect();
     // Most faults hit the first node, and most queues are there. Its failure must then cost no client anything.
@@ -103,6 +89,25 @@ fn add_copies(plan: &mut Plan, mix: &Mix, random: &mut Random) {
         && random.one_in(if is_short { 3 } else { 40 })
     {
         plan.queues[queue].copies = pick(random, &[3, 3, 24, 24, if plan.nodes == 1 { 200 } else { 8 }]);
+    }
+}
+
+/// Adds the queues of subscribers, and that of a copying bridge.
+fn add_subscriptions(plan: &mut Plan, mix: &Mix, random: &mut Random) {
+    if mix.has(Focus::Subscriptions, 20, random) {
+        plan.queues[0].pattern.get_or_insert_with(|| pick(random, &PATTERNS).to_owned());
+        (0..1 + random.below(2)).for_each(|_| plan.queues.push(subscription(plan.queues.len(), random)));
+    }
+    if mix.has(Focus::Bridges, 50, random) {
+        plan.queues[0].pattern.get_or_insert_with(|| pick(random, &PATTERNS).to_owned());
+        let (node, pattern) = (position(random, plan.nodes), Some(pick(random, &PATTERNS).to_owned()));
+        plan.queues.push(Queue {
+            name: "copies".to_owned(),
+            node,
+            pattern,
+            role: Role::Copies,
+            ..Queue::default()
+        });
     }
 }
 

@@ -32,7 +32,7 @@ fn subscribe(world: &mut World) -> Checked<Option<Vec<usize>>> {
 
 fn try_to_subscribe(world: &mut World) -> Checked<Option<Vec<usize>>> {
     let profile = Profile { protocol: Protocol::Mqtt, ..Profile::administrator(world.healthy_node()) };
-    let client = world.add_client(profile, [Task::ReadRetained]);
+    let client = world.add_client(profile, [Task::ReadRetained, Task::RoundTrip]);
     world.settle()?;
     world.run_until(ALARMED_AFTER, |world| !world.clients[client].is_waiting())?;
     world.run_until(300, |_| false)?;

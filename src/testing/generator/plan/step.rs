@@ -37,6 +37,14 @@ pub enum Fault {
     ClockAhead(u64),
 }
 
+impl Fault {
+    /// Whether it is over when its step is.
+    pub fn ends_by_itself(self) -> bool {
+        use Fault::*;
+        matches!(self, Pause(_) | CutLink(_) | Outage | LostMajority | BrokenLinks | Rebalance)
+    }
+}
+
 /// New connections that subscribe to all topics, for which the broker creates queues, and ignore the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
