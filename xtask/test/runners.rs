@@ -169,6 +169,7 @@ fn command(job: &Job, root: &Path) -> Result<(Command, Report), TestError> {
         Runner::Simulation(scenario) => (simulation(job, root, scenario), reports::simulation),
         Runner::Generator => {
             let binary = BROKER.path(root, "dev").with_file_name(sim::GENERATOR);
+            // Some seeds take a minute in this build, and these take seconds.
             (program(&binary, &["--from=7", "--seeds=12", "--twice"], root), reports::simulation)
         }
         Runner::Fuzz => {

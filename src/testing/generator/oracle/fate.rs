@@ -246,7 +246,9 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
             Ok((position, reason)) => {
                 let is_by_limit = position == 0 && matches!(reason, "expired" | Reasons::LENGTH_LIMIT);
                 // A lower length limit counts the unacknowledged messages too.
-                let is_announced = reason == Reasons::LENGTH_LIMIT || !chain[0].may_be_delivered(entry);
+                let is_announced = (reason == Reasons::LENGTH_LIMIT
+                    && entry.deliveries.iter().all(|it| it.outcome == Outcome::Held))
+                    || !chain[0].may_be_delivered(entry);
                 losses.by_limits += u64::from(is_by_limit && is_plain && number < promised && is_announced);
                 losses.in_retry_queue += u64::from(
                     position == 1 && reason == "expired" && has_awaited_change(&chain, message, entry),

@@ -23,7 +23,9 @@ fn subscribe(world: &mut World) -> Checked<Option<Vec<usize>>> {
         if retained.is_some() || world.has_alarm()? {
             return Ok(retained);
         } else if world.now() > end {
-            record("service: a new MQTT subscriber is not served", world.healthy_node());
+            let is_behind = world.model.is_cluster && world.clients.iter().any(|it| it.is_stalled);
+            let cause = if is_behind { " behind stalled clients of a cluster" } else { "" };
+            record(format!("service: a new MQTT subscriber is not served{cause}"), world.healthy_node());
             return Ok(None);
         }
         world.run_until(TOLERANCE, |_| false)?;
