@@ -63,18 +63,25 @@ def working_sets(pods):
     return [found[pod] for pod in pods if found.get(pod)]
 
 
+def memory_cgroup(pod):
+    """The directory of the memory cgroup of a burstable pod's first container, and its limit in bytes."""
+    root = Path(os.environ.get("FAIRLEAD_CGROUP_ROOT") or "/sys/fs/cgroup")
+    hierarchy, limit = (root, "memory.max") if (root / "cgroup.controllers").exists() else (root / "memory", "memory.limit_in_bytes")
+    node = hierarchy / f"fairlead-{os.environ['FAIRLEAD_CLUSTER']}-{pod['spec']['nodeName']}"
+    container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
+    cgroup = node / f"kubepods/burstable/pod{pod['metadata']['uid']}" / container
+    return cgroup, int((cgroup / limit).read_text())
+
+
 def exhaust_memory(pod):
     """Makes the kernel kill a pod's first container for memory, with a process that allocates the whole limit in its cgroup.
 
     The kernel chooses the container's own process, because kubelet raises the OOM score of a pod that requests less than its limit.
     """
-    container = pod["status"]["containerStatuses"][0]["containerID"].removeprefix("containerd://")
-    node = Path(f"/sys/fs/cgroup/memory/fairlead-{os.environ['FAIRLEAD_CLUSTER']}-{pod['spec']['nodeName']}")
-    cgroup = node / f"kubepods/burstable/pod{pod['metadata']['uid']}" / container
-    limit = (cgroup / "memory.limit_in_bytes").read_text().strip()
-    assert int(limit) <= 1 << 30, "the container needs a small memory limit"
+    cgroup, limit = memory_cgroup(pod)
+    assert limit <= 1 << 30, "the container needs a small memory limit"
     script = 'echo $$ >"$0/cgroup.procs" && exec dd if=/dev/zero of=/dev/null count=1 bs="$1"'
-    subprocess.run(["sh", "-c", script, cgroup, limit], timeout=60)
+    subprocess.run(["sh", "-c", script, cgroup, str(limit)], timeout=60)
 
 
 def set_dns_ttl(seconds):
