@@ -7,9 +7,14 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from support.waiting import until
+from capacity.sockets import SocketMeter
+from support import ROOT
+from support.waiting import TIMEOUT, until
 
 NUMBERS = itertools.count()
+SCRIPT = ROOT / "tests/kubernetes/cluster/cgroups.sh"
+# Version 1 counts the memory of sockets only after they have been given a limit. This one is never reached.
+SOCKET_LIMIT = 1 << 50
 
 
 class Unavailable(Exception):
@@ -28,6 +33,12 @@ def own_directory(version: int) -> Path | None:
     return None
 
 
+def delegating_ancestors(own: Path) -> list[Path]:
+    """The cgroups of version 2, from `own` upwards, whose children have the memory controller."""
+    controls = (directory / "cgroup.subtree_control" for directory in (own, *own.parents))
+    return [control.parent for control in controls if control.exists() and "memory" in control.read_text().split()]
+
+
 def find_parent() -> Path:
     """The directory in which the tests create their cgroups."""
     if os.geteuid() != 0:
@@ -37,8 +48,10 @@ def find_parent() -> Path:
         candidates = [own]
     elif own := own_directory(2):
         # In version 2, a cgroup with processes cannot enable a controller for its children, unless it is the root.
-        controls = (directory / "cgroup.subtree_control" for directory in (own, *own.parents))
-        candidates = [control.parent for control in controls if control.exists() and "memory" in control.read_text().split()]
+        if not delegating_ancestors(own):
+            # A container's root starts without controllers. If the script fails, it prints the reason and no candidate is found.
+            subprocess.run([SCRIPT, "delegate"], timeout=TIMEOUT)
+        candidates = delegating_ancestors(own)
     if not candidates or not os.access(candidates[0], os.W_OK):
         raise Unavailable("no writable cgroup of this process offers the memory controller")
     return candidates[0]
@@ -64,6 +77,8 @@ class Cgroup:
             # A kernel without swap accounting lacks some of these files.
             if (self.directory / name).exists():
                 (self.directory / name).write_text(str(value))
+        if not self.is_v2:
+            (self.directory / "memory.kmem.tcp.limit_in_bytes").write_text(str(SOCKET_LIMIT))
 
     def wrapper(self) -> list[str]:
         """A command that enters the cgroup and then executes its arguments."""
@@ -76,6 +91,12 @@ class Cgroup:
     def anonymous_bytes(self) -> int:
         """The memory that the kernel cannot reclaim. The total usage would include the page cache."""
         return self._counter("memory.stat", "anon" if self.is_v2 else "rss")
+
+    def socket_bytes(self) -> int:
+        """The buffers of the processes' sockets. Version 2 charges them to the limit, and version 1 to a separate account."""
+        if self.is_v2:
+            return self._counter("memory.stat", "sock")
+        return int((self.directory / "memory.kmem.tcp.usage_in_bytes").read_text())
 
     def kills(self) -> int:
         """The number of processes that the kernel has killed for lack of memory."""
@@ -91,6 +112,7 @@ class ConfiguredLimit:
 
     def __init__(self, limit: int, process: Callable[[], subprocess.Popen | None]) -> None:
         self.limit, self.process = limit, process
+        self._sockets = SocketMeter()
 
     def wrapper(self) -> list[str]:
         return ["env", f"FAIRLEAD_MEMORY_LIMIT={self.limit}"]
@@ -103,6 +125,10 @@ class ConfiguredLimit:
             return 0
         found = re.search(r"RssAnon:\s*(\d+) kB", status)
         return int(found[1]) * 1024 if found else 0
+
+    def socket_bytes(self) -> int:
+        process = self.process()
+        return self._sockets.read(process.pid) if process else 0
 
     def kills(self) -> int:
         return 0

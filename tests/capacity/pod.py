@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import os
 import threading
 import urllib.request
 from pathlib import Path
@@ -12,8 +13,8 @@ from cluster.members import Member
 from support.memory import MIB
 from support.waiting import TIMEOUT
 
-# The share of the limit that anonymous memory may reach.
-PERMITTED_SHARE = 0.85
+# The shares of the limit that anonymous memory may reach, alone and together with the buffers of the sockets.
+PERMITTED_SHARE, PERMITTED_SHARE_WITH_SOCKETS = 0.85, 0.9
 SAMPLE_SECONDS = 0.02
 
 
@@ -25,6 +26,8 @@ class Pod(Member):
         self.settings = {}
         self.label = self.name or "broker"
         self.peak = 0
+        # The highest sum of anonymous memory and socket buffers, and the buffers' part of that sum.
+        self.peak_with_sockets = self.sockets_at_peak = 0
         # The response of `/api/memory` that was taken at the highest usage, and that usage.
         self.holders_near_peak: tuple[int, str] = (0, "")
         self.cgroup: Cgroup | ConfiguredLimit | None = None
@@ -38,6 +41,7 @@ class Pod(Member):
         try:
             self.cgroup = Cgroup(limit)
         except (Unavailable, OSError) as reason:
+            assert not os.environ.get("CI"), f"CI needs a real memory cgroup: {reason}"
             self.label += f" (without a cgroup: {reason})"
             self.cgroup = ConfiguredLimit(limit, lambda: self.process)
         self.wrapper = self.cgroup.wrapper()
@@ -46,7 +50,10 @@ class Pod(Member):
 
     def _sample_usage(self) -> None:
         while not self._closed.wait(SAMPLE_SECONDS):
-            self.peak = max(self.peak, self.cgroup.anonymous_bytes())
+            anonymous, sockets = self.cgroup.anonymous_bytes(), self.cgroup.socket_bytes()
+            self.peak = max(self.peak, anonymous)
+            if anonymous + sockets > self.peak_with_sockets:
+                self.peak_with_sockets, self.sockets_at_peak = anonymous + sockets, sockets
 
     def _sample_holders(self) -> None:
         while not self._closed.wait(2 * SAMPLE_SECONDS):
@@ -87,12 +94,20 @@ class Pod(Member):
         assert process is None or process.poll() is None, f"{self.label} exited with {process.returncode}"
 
     def check_peak(self) -> None:
-        permitted = int(self.limit * PERMITTED_SHARE)
-        assert self.peak <= permitted, f"{self.label} peaked at {self.peak // MIB} MiB, and {permitted // MIB} MiB are permitted"
+        for what, peak, share in (
+            (self.label, self.peak, PERMITTED_SHARE),
+            (f"{self.label} with its sockets", self.peak_with_sockets, PERMITTED_SHARE_WITH_SOCKETS),
+        ):
+            permitted = int(self.limit * share)
+            assert peak <= permitted, f"{what} peaked at {peak // MIB} MiB, and {permitted // MIB} MiB are permitted"
 
     def report(self) -> str:
         killed = ", KILLED" if self.cgroup.kills() else ""
-        lines = [f"measured: {self.label} peaked at {self.peak // MIB} of {self.limit // MIB} MiB ({self.peak / self.limit:.0%}){killed}"]
+        total = self.peak_with_sockets
+        lines = [
+            f"measured: {self.label} peaked at {self.peak // MIB} of {self.limit // MIB} MiB ({self.peak / self.limit:.0%}), "
+            f"and at {total // MIB} MiB ({total / self.limit:.0%}) with {self.sockets_at_peak // MIB} MiB of sockets{killed}"
+        ]
         usage, holders = self.holders_near_peak
         if holders:
             lines.append(f"  at {usage // MIB} MiB: {holders}")
