@@ -34,7 +34,7 @@ class Publisher(Connection):
         super().__init__(node)
         self.book, self.window, self.priority = ledger.open_book(), window, priority
         # All messages before this sequence number have an outcome.
-        self._settled = 0
+        self.settled = 0
         if window:
             self.call(spec.Confirm.Select())
 
@@ -42,40 +42,45 @@ class Publisher(Connection):
         """Sends the messages, waits for their confirms, and disconnects."""
         with self:
             self.send(messages)
-            self._await_confirms(0)
+            self.await_confirms(0)
 
     def send(self, messages: Iterable[Message]) -> None:
-        parts, batch_bytes, batch_messages, step = [], 0, 0, self.frame_size - 8
+        parts, batch_bytes, batch_messages = [], 0, 0
         for queue, size, is_persistent in messages:
-            body = memoryview(self.book.body(queue, size))
-            parts += publish_frame(queue), self._content_header(size, is_persistent)
-            for offset in range(0, size, step):
-                piece = body[offset : offset + step]
-                parts += FRAME_HEADER.pack(BODY, 1, len(piece)), piece, b"\xce"
+            parts += self.encode(queue, size, is_persistent)
             batch_bytes += size
             batch_messages += 1
             if batch_bytes >= BATCH_BYTES or batch_messages >= BATCH_MESSAGES:
                 self.write(b"".join(parts))
                 parts, batch_bytes, batch_messages = [], 0, 0
                 if self.window:
-                    self._await_confirms(self.window - 1)
+                    self.await_confirms(self.window - 1)
         self.write(b"".join(parts))
+
+    def encode(self, queue: str, size: int, is_persistent: bool) -> list[bytes | memoryview]:
+        """Records the next message, and returns the parts of its frames. The caller must send them."""
+        body, step = memoryview(self.book.body(queue, size)), self.frame_size - 8
+        parts = [publish_frame(queue), self._content_header(size, is_persistent)]
+        for offset in range(0, size, step):
+            piece = body[offset : offset + step]
+            parts += FRAME_HEADER.pack(BODY, 1, len(piece)), piece, b"\xce"
+        return parts
 
     def _content_header(self, size: int, is_persistent: bool) -> bytes:
         if self.priority is None:
             return CONTENT_HEADER.pack(HEADER, 1, 15, 60, 0, size, 0x1000, 1 + is_persistent, 0xCE)
         return PRIORITY_HEADER.pack(HEADER, 1, 16, 60, 0, size, 0x1800, 1 + is_persistent, self.priority, 0xCE)
 
-    def _await_confirms(self, outstanding: int) -> None:
-        while len(self.book) - self._settled > outstanding:
+    def await_confirms(self, outstanding: int) -> None:
+        while len(self.book) - self.settled > outstanding:
             self.read()
 
     def handle(self, kind: int, payload: memoryview) -> None:
         if kind == METHOD and len(payload) == CONFIRM.size:
             method, tag, flags = CONFIRM.unpack(payload)
             if method in OUTCOMES:
-                self.book.settle(self._settled if flags & 1 else tag - 1, tag, OUTCOMES[method])
-                first = self.book.outcomes.find(UNSETTLED, self._settled)
-                self._settled = len(self.book) if first < 0 else first
+                self.book.settle(self.settled if flags & 1 else tag - 1, tag, OUTCOMES[method])
+                first = self.book.outcomes.find(UNSETTLED, self.settled)
+                self.settled = len(self.book) if first < 0 else first
                 return
         super().handle(kind, payload)

@@ -1,6 +1,5 @@
 """Small loads that the broker multiplies: by queues, by dead letters, by connections and by HTTP requests."""
 
-import resource
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +9,7 @@ import pytest
 from pika import spec
 
 from capacity.connection import Connection, method_frame
+from capacity.crowds import raise_file_limit
 from capacity.full_size import BOTH_TOPOLOGIES, LONG, SMALL_LIMIT
 from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.client import Client
@@ -99,8 +99,7 @@ def test_a_worker_leaves_with_large_messages_that_become_dead_letters(deploy):
 
 
 def test_1500_connections_publish_at_once(deploy):
-    _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+    raise_file_limit()
     with deploy(SMALL_LIMIT) as deployment:
         queues = declare_queues(deployment, 10)
         drain(deployment, publish_loads(deployment, *(uniform(queues, 2, 500_000) for _ in range(1500))), queues)
