@@ -16,8 +16,8 @@ const DEFAULT: usize = 3;
 
 /// The minutes of all long tests of a suite, by the name in the output without the number of the part.
 const MINUTES: &[(&str, usize)] = &[
-    // About 80 tests of up to 8 minutes, so that a job has at most two of them.
-    ("capacity-long", 410),
+    // About 130 tests of up to 8 minutes, so that a job has at most three of them.
+    ("capacity-long", 480),
     ("cluster-long", 180),
     ("kubernetes", 187),
     ("bridges-long", 100),

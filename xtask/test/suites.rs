@@ -244,7 +244,8 @@ pub static ALL: &[Suite] = &[
     LAPIN.clustered("lapin_two_nodes", TwoNodes),
     LAPIN.clustered("lapin_near_leader", NearLeader),
     LAPIN.clustered("lapin_far_leader", FarLeader),
-    pytest("capacity", "capacity", &[(Extended, &[Python])]).load(Load::Machine),
+    pytest("capacity", "capacity", &[(Extended, &[Python]), (Long, &[Guest])]).load(Load::Machine),
+    pytest("kubernetes_cgroups", "kubernetes/test_cgroups.py", &[(Extended, &[Python])]),
     Suite::new(
         "kubernetes_smoke",
         Runner::Kubernetes("kubernetes/test_first_message.py"),

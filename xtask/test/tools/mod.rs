@@ -104,6 +104,11 @@ const PODMAN: Need = Need {
     packages: &["podman", "containernetworking-plugins", "iptables"],
     is_there: || works("which", &["podman", "iptables"]),
 };
+const QEMU: Need = Need {
+    name: "QEMU for x86-64, mkfs.ext4 and setpriv",
+    packages: &["qemu-system-x86", "e2fsprogs", "util-linux"],
+    is_there: || works("which", &["qemu-system-x86_64", "mkfs.ext4", "setpriv"]),
+};
 const MICROMAMBA: Need = Need {
     name: "micromamba, to install programs from conda-forge,",
     packages: &[],
@@ -190,6 +195,8 @@ pub enum Tool {
     ReleaseTools,
     /// A minimal Debian system with systemd, and runc to boot it.
     DebianRoot,
+    /// Debian's kernel, and QEMU to boot it.
+    Guest,
     /// An OpenID provider.
     Keycloak,
     /// An LDAP server.
@@ -279,6 +286,7 @@ impl Tool {
             Tool::Seaweed => installer.conda("seaweedfs", SEAWEEDFS),
             Tool::ReleaseTools => installer.virtualenv("release-tools", "tests/release/requirements.txt"),
             Tool::DebianRoot => installer.debian_root(),
+            Tool::Guest => installer.guest(),
         }
     }
 }
@@ -327,6 +335,7 @@ pub fn variables(root: &Path) -> Vec<(Tool, &'static str, PathBuf)> {
         (Images, "FAIRLEAD_IMAGES", root.join("target/image")),
         (TestBuild, "GENERATOR", BROKER.path(root, "dev").with_file_name(sim::GENERATOR)),
         (GitOps, "GITOPS", at("gitops").join(HELM_4)),
+        (Guest, "GUEST_KERNEL", at("guest")),
         (Distribution, "HELM_4", helm_directory(root).join("helm")),
         (LatestRelease, "LATEST_FAIRLEAD", at("earlier-release").join(LATEST_RELEASE).join("fairlead")),
         (Libraries, "LIBRARIES", at("libraries")),
@@ -552,6 +561,13 @@ impl Installer<'_> {
         need(&ROOT, self.logs)?;
         need(&CONTAINERS, self.logs)?;
         self.script("debian-root", DEBIAN)
+    }
+
+    fn guest(&self) -> Result<(), MachineError> {
+        need(&QEMU, self.logs)?;
+        self.once("guest", "tests/capacity/guest/install.sh", |directory, script| {
+            machine::with_apt(|| self.run(Command::new(script).current_dir(directory)))
+        })
     }
 
     fn kubernetes(&self) -> Result<(), MachineError> {
