@@ -416,6 +416,14 @@ impl Journal {
         })
     }
 
+    /// Undoes [`Journal::share`]. Unlike a release, this does not lower the estimate of the segment's live bytes.
+    pub fn unshare(&self, position: Position) -> bool {
+        if let Some(segment) = self.shared.table.read().find(position.0) {
+            segment.counts.measured.update(Ordering::Relaxed, Ordering::Relaxed, |it| it.saturating_sub(1));
+        }
+        self.release(position, 1)
+    }
+
     /// Note that this many records are no longer live, in the segment of that position. They must have been
     /// appended as live. Call this after you have appended the record that says so, such as a settlement or a
     /// copy. The segment is kept until that record is durable.

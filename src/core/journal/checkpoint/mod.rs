@@ -188,7 +188,8 @@ impl Checkpoint {
         let replay_start = self.journal.shared.replay_start.load(Ordering::Acquire);
         let table = self.journal.shared.table.read();
         let segment = table.find(position);
-        segment.is_some_and(|segment| segment.is_before(replay_start) && segment.is_sparse())
+        segment
+            .is_some_and(|segment| segment.is_before(replay_start) && segment.is_sparse(self.journal.space()))
     }
 
     /// The existing segments, and those that were recycled since the checkpoint began, in order.

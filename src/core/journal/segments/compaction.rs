@@ -2,7 +2,8 @@
 //!
 //! If less than half of a sealed segment is live, its owners append the live records again, and release the
 //! old ones. The segment is recycled once the copies are durable. So old records retain at most twice their own
-//! size, provided that the owners [measure](super::measurement) the segments.
+//! size, provided that the owners [measure](super::measurement) the segments. While the disk lacks space, fuller
+//! segments are copied too, which writes up to nine bytes for each one that it frees.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use crate::segments::State;
 
 impl Journal {
     /// The segments to copy from, those with the least to copy first. They are sealed, need not be replayed,
-    /// and less than half of each is live. Damaged segments are left out, because they need a repair first.
+    /// and sparse. Damaged segments are left out, because they need a repair first.
     #[must_use]
     pub fn victims(&self) -> Vec<SegmentId> {
         let replay_start = self.shared.replay_start.load(Ordering::Acquire);
@@ -21,7 +22,7 @@ impl Journal {
         let sparse = table.iter().filter(|segment| {
             segment.is_before(replay_start)
                 && segment.counts.live.load(Ordering::Acquire) > 0
-                && segment.is_sparse()
+                && segment.is_sparse(self.space())
                 && !segment.is_damaged()
         });
         let mut sparse: Vec<_> = sparse.map(|segment| (segment.counts.live_bytes(), segment.id.0)).collect();
@@ -57,7 +58,8 @@ impl Journal {
             return 0;
         }
         let table = self.shared.table.read();
-        let kept = table.iter().filter(|it| it.state == State::Sealed && it.end > end && it.is_sparse());
+        let kept =
+            table.iter().filter(|it| it.state == State::Sealed && it.end > end && it.is_sparse(self.space()));
         kept.map(|segment| segment.size).sum()
     }
 
@@ -68,7 +70,7 @@ impl Journal {
         let sparse = table.iter().filter(|segment| {
             segment.state == State::Sealed
                 && segment.counts.live.load(Ordering::Acquire) > 0
-                && segment.is_sparse()
+                && segment.is_sparse(self.space())
         });
         sparse.map(|segment| segment.size).sum()
     }

@@ -31,6 +31,7 @@ use crate::backend::{File, read_full};
 use crate::error::ReadError;
 use crate::format::SEGMENT_HEADER;
 use crate::ids::{Position, SegmentId};
+use crate::journal::Space;
 use crate::recovery::scan::Reader;
 
 /// The file name of a segment.
@@ -177,9 +178,11 @@ impl Segment {
         self.state == State::Sealed && self.end <= replay_start
     }
 
-    /// Whether less than half of the segment is live.
-    pub fn is_sparse(&self) -> bool {
-        self.counts.live_bytes().saturating_mul(2) < self.end.saturating_sub(self.first)
+    /// Whether so little of the segment is live that it is worth copying: less than half, or less than nine tenths if the
+    /// disk lacks space.
+    pub fn is_sparse(&self, space: Space) -> bool {
+        let tenths = if space == Space::Enough { 5 } else { 9 };
+        self.counts.live_bytes().saturating_mul(10) < self.end.saturating_sub(self.first) * tenths
     }
 
     /// Whether nothing needs the segment. `durable` and `replay_start` are those of the journal.
