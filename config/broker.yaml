@@ -209,7 +209,7 @@ limits:
   session_replay_bytes: 4 MiB
   # The maximum size of the messages and acknowledgements in one channel's open transaction; 1 KiB to 64 GiB. On a
   # cluster node, the effective limit is never more than a fifteenth of memory.limit. All open transactions together may
-  # use about half of memory.limit, or a sixth on a cluster node. [reload]
+  # use what connections and delayed messages leave of half of memory.limit, and a sixth on a cluster node. [reload]
   transaction_bytes: 256 MiB
   # The maximum number of distributed transaction branches per virtual host, including prepared branches;
   # 0 to 10000000. [reload]

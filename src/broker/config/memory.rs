@@ -7,7 +7,7 @@ use crate::config::yaml::units::{self, show_bytes};
 use crate::config::yaml::values::{Parsed, automatic, boolean, size, unexpected};
 use std::fmt;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The memory size that is assumed if the system does not tell it, in bytes.
 const UNKNOWN_MEMORY: u64 = 1 << 30;
@@ -130,6 +130,20 @@ pub fn machine_memory() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let data_limit = rustix::process::getrlimit(rustix::process::Resource::Data).current;
     Some(group_limits(Path::new("/sys/fs/cgroup"), &groups).chain(data_limit).fold(machine, u64::min))
+}
+
+/// The file in which version 2 of control groups counts the socket buffers that share a limit with this process.
+#[must_use]
+pub fn group_statistics() -> Option<PathBuf> {
+    limited_group(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
+        .map(|it| it.join("memory.stat"))
+}
+
+/// The folder of the process's own group, if that has a limit. A group above it also counts other programs.
+fn limited_group(root: &Path, groups: &str) -> Option<PathBuf> {
+    let group = groups.lines().find_map(|line| line.strip_prefix("0::"))?.trim_start_matches('/');
+    let folder = Some(root.join(group)).filter(|it| it.is_dir()).unwrap_or_else(|| root.to_owned());
+    fs::read_to_string(folder.join("memory.max")).ok()?.trim().parse::<u64>().ok().map(|_| folder)
 }
 
 /// Reads `MemTotal` from /proc/meminfo, in bytes.

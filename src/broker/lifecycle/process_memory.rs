@@ -5,12 +5,14 @@
 //! peak for a while, or after many queues and connections have gone. A broker whose queues repeatedly fill and empty
 //! therefore keeps the memory that it will need again. Other allocators return memory by themselves.
 
+use crate::config::group_statistics;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, MemoryLevel};
 use std::collections::VecDeque;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
@@ -48,8 +50,11 @@ pub fn limit_arenas(memory_limit: u64) {
 
 /// Starts to watch the memory of the process. The task ends with the runtime.
 pub fn watch(broker: &Arc<Broker>) {
+    let sockets = group_statistics().map(SocketMemory::new);
     match File::open("/proc/self/statm") {
-        Ok(statm) => broker.memory().set_probe(Box::new(move || anonymous_bytes(&statm))),
+        Ok(statm) => broker.memory().set_probe(Box::new(move || {
+            Some(anonymous_bytes(&statm)? + sockets.as_ref().map_or(0, SocketMemory::bytes))
+        })),
         Err(error) => {
             tracing::warn!(%error, "cannot measure the memory of the process; only its accounts limit it")
         }
@@ -66,6 +71,30 @@ fn anonymous_bytes(statm: &File) -> Option<u64> {
     let mut pages = str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(str::parse::<u64>);
     let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
     Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+}
+
+/// The socket buffers that the control group counts towards its limit.
+struct SocketMemory {
+    statistics: PathBuf,
+    /// The last reading and its time. The file costs the kernel too much to read it for every sample.
+    last: Mutex<Option<(u64, Instant)>>,
+}
+
+impl SocketMemory {
+    fn new(statistics: PathBuf) -> SocketMemory {
+        SocketMemory { statistics, last: Mutex::default() }
+    }
+
+    fn bytes(&self) -> u64 {
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        last.take_if(|(_, at)| at.elapsed() >= TIGHT_INTERVAL);
+        last.get_or_insert_with(|| (self.read().unwrap_or(0), Instant::now())).0
+    }
+
+    fn read(&self) -> Option<u64> {
+        let text = std::fs::read_to_string(&self.statistics).ok()?;
+        text.lines().find_map(|line| line.strip_prefix("sock "))?.parse().ok()
+    }
 }
 
 async fn release_near_limit(broker: Arc<Broker>) {

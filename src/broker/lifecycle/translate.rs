@@ -9,7 +9,7 @@ use fairlead_amqp_1_0::connection as of_1_0;
 use fairlead_bridge::{Bridges, service};
 use fairlead_engine::access::DeclaredAccess;
 use fairlead_engine::auth::{Authentication, DeclaredUser, Secret};
-use fairlead_engine::{DeclaredHost, Settings};
+use fairlead_engine::{DeclaredHost, Settings, budget};
 use fairlead_management::{RABBITMQ_VERSION, Trust};
 use fairlead_resumption::DetachedLimits;
 use std::sync::Arc;
@@ -19,15 +19,14 @@ const MAX_DEFAULT_PENDING: u64 = 64 << 20;
 const MAX_DEFAULT_RETAINED: u64 = 256 << 20;
 
 /// The largest message body. A message is in memory more than once on its way, so a larger one could end the process.
-/// A node also has copies in its links, and receives from all other nodes at once.
 pub fn message_size(config: &Config) -> u64 {
-    let share = if config.cluster.is_some() { 16 } else { 4 };
-    config.limits.message_size.min(config.memory.effective_limit() / share)
+    let share = if config.cluster.is_some() { budget::NODE_MESSAGE } else { budget::MESSAGE };
+    config.limits.message_size.min(share.of(config.memory.effective_limit()))
 }
 
 /// The bytes that all HTTP requests together may use.
 pub fn request_memory(config: &Config) -> u64 {
-    config.memory.effective_limit() / 3
+    budget::HTTP_REQUESTS.of(config.memory.effective_limit())
 }
 
 /// The settings of the bridges.
@@ -46,7 +45,10 @@ pub fn bridges(config: &Config) -> Result<service::Settings, BridgeKeyError> {
         routes: bridges.routes,
         max_bridges: config.limits.bridges,
         message_size: message_size(config),
-        arriving_size: config.limits.incomplete_message_bytes.min(config.memory.effective_limit() / 4),
+        arriving_size: config
+            .limits
+            .incomplete_message_bytes
+            .min(budget::MESSAGE.of(config.memory.effective_limit())),
         listeners: Vec::new(),
     })
 }
@@ -61,11 +63,12 @@ pub fn settings(config: &Config) -> Settings {
     let limits = &config.limits;
     let memory = config.memory.effective_limit();
     let stop_above = config.memory.stop_publishers_above.bytes(memory);
-    // A replicated transaction is one entry of a group's log, and is copied as often as a message is.
     let (transaction_bytes, transaction_memory) = match config.cluster {
-        Some(_) => (limits.transaction_bytes.min(memory / 15), memory / 6),
-        // Just enough for one transaction as large as the threshold, and too little to raise the alarm.
-        None => (limits.transaction_bytes, stop_above.max(memory / 2) / 32 * 33),
+        Some(_) => (
+            limits.transaction_bytes.min(budget::NODE_TRANSACTION.of(memory)),
+            budget::NODE_TRANSACTIONS.of(memory),
+        ),
+        None => (limits.transaction_bytes, memory),
     };
     let hosts = config.topology.vhosts.iter().map(|vhost| declared_host(config, vhost));
     Settings {
@@ -79,7 +82,7 @@ pub fn settings(config: &Config) -> Settings {
         timeout_action: config.timeouts.acknowledgement_action,
         branches: limits.distributed_transactions,
         branch_bytes: limits.distributed_transaction_bytes,
-        arriving_bytes: memory / 3,
+        arriving_bytes: budget::MOST_INCOMPLETE.of(memory),
         declarations: config.declarations,
         awaits_definitions: !config.definitions.as_os_str().is_empty(),
         memory_limit: memory,
@@ -88,7 +91,10 @@ pub fn settings(config: &Config) -> Settings {
         memory_stop_above: stop_above,
         memory_page_out_above: config.memory.page_out_above.bytes(memory).min(stop_above),
         queue_memory: config.memory.queue,
-        journal_pending: config.journal.pending.unwrap_or((memory / 16).min(MAX_DEFAULT_PENDING)),
+        journal_pending: config
+            .journal
+            .pending
+            .unwrap_or(budget::JOURNAL.of(memory).min(MAX_DEFAULT_PENDING)),
         virtual_hosts: hosts.collect(),
     }
 }
@@ -238,7 +244,10 @@ fn common_settings(config: &Config, bridges: &Bridges) -> CommonSettings {
 pub fn retained_limits(config: &Config) -> (u64, Option<u64>) {
     let (given, memory) = (config.mqtt.retained_bytes, config.memory.effective_limit());
     // A tiny message takes about 400 bytes with its index.
-    (given.unwrap_or((memory / 8).min(MAX_DEFAULT_RETAINED)), given.is_none().then_some(memory / 2048))
+    (
+        given.unwrap_or(budget::RETAINED.of(memory).min(MAX_DEFAULT_RETAINED)),
+        given.is_none().then_some(budget::SMALL_ENTRIES.of(memory)),
+    )
 }
 
 /// The settings of MQTT connections.

@@ -14,6 +14,10 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(15))
     .with_retries(8);
 
+/// The payload of a jumbo frame, in bytes.
+#[cfg(target_os = "linux")]
+const MAX_SEGMENT: u32 = 8960;
+
 /// Listens on `address`; port 0 picks a free one. The IPv6 wildcard address also accepts IPv4 clients. On a
 /// machine without IPv6, the IPv4 wildcard takes its place.
 ///
@@ -46,6 +50,9 @@ fn open(address: SocketAddr) -> io::Result<TcpListener> {
     // With keep-alive, a client whose machine has vanished does not keep its exclusive queues for ever, even
     // if it wants no heartbeats.
     socket.set_tcp_keepalive(&KEEPALIVE)?;
+    // A socket with the smallest receive buffer would drop every segment of the loopback interface, and stall.
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_mss(MAX_SEGMENT)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;

@@ -355,7 +355,11 @@ impl Service {
                 if let Some(withheld) = self.may_log() {
                     tracing::warn!(%peer, withheld, "connection rejected: {}", explain(&refusal));
                 }
-                return Ok(None);
+                let Some(engine) = self.broker.connect_to_refuse(endpoints, transport.clone(), refusal)
+                else {
+                    return Ok(None);
+                };
+                engine
             }
         };
         let name = engine.entry().name();

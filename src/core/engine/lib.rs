@@ -36,7 +36,9 @@ pub use broker::{
     Bridging, MemoryReport, OpenError, Opened, ProcessMemory, QueueDemand, RestoreError, Storage,
 };
 pub use broker::{Broker, Hosting};
-pub use connections::{ConsumerDescription, Description, Endpoints, Entry, SessionDescription, Transactions};
+pub use connections::{
+    ConsumerDescription, Description, Endpoints, Entry, LargestHolder, SessionDescription, Transactions,
+};
 pub use fairlead_auth as auth;
 pub use management::{clients, details, fair_keys, operations, report, samples, search, streams};
 pub use model::explain;
@@ -49,11 +51,12 @@ pub use runtime::LOW_ON_MEMORY;
 pub use runtime::LogLimit;
 pub use runtime::NodeAlarm;
 pub use runtime::{BridgeBuffers, BridgeWindow, Clock, ClockHand, MemoryLevel, MemoryProbe};
-pub use runtime::{counters, events, outbox};
+pub use runtime::{budget, counters, events, outbox};
 pub use session::Caller;
 pub use session::Connection;
 pub use session::Queries;
 pub use session::RouteFilter;
+pub use session::SocketPermit;
 pub use store::{
     CLUSTER_FOLDER, COPY_MARKER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot,
     SnapshotError, UNFINISHED_JOURNAL, has_belonged_to_node, holds_data, mark_as_copy, mark_if_unopened,

@@ -163,6 +163,10 @@ pub trait Adapter: Send + 'static {
     fn max_frame_size(&self) -> usize;
     /// The bytes of messages that have not arrived completely.
     fn incomplete_bytes(&self) -> u64;
+    /// The number of links in both directions, if the protocol has links on which a client sends.
+    fn links(&self) -> Option<usize> {
+        None
+    }
     /// How long the client may leave its output unread. `None` is no limit.
     fn unread_timeout(&self) -> Option<Duration> {
         None

@@ -73,9 +73,9 @@ impl CommonSettings {
 pub fn closing_text(reason: &CloseReason) -> String {
     match reason {
         CloseReason::Shutdown => "the broker is shutting down".to_owned(),
-        CloseReason::Operator(text) | CloseReason::NodeLost(text) | CloseReason::NotAllowed(text) => {
-            text.clone()
-        }
-        CloseReason::ArrivingMessages(most) => CloseReason::arriving_text(*most),
+        CloseReason::Operator(text)
+        | CloseReason::NodeLost(text)
+        | CloseReason::NotAllowed(text)
+        | CloseReason::Memory(text) => text.clone(),
     }
 }

@@ -82,7 +82,7 @@ impl From<CloseReason> for Fault {
                 Fault::new(connection_error::CONNECTION_FORCED, text)
             }
             CloseReason::NotAllowed(text) => Fault::new(amqp_error::UNAUTHORIZED_ACCESS, text),
-            CloseReason::ArrivingMessages(limit) => Fault::limit(CloseReason::arriving_text(limit)),
+            CloseReason::Memory(text) => Fault::limit(text),
         }
     }
 }

@@ -285,6 +285,11 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         if matches!(request, Request::Bind(_) | Request::BindKey(_)) && self.replaced_topology.is_none() {
             self.replaced_topology = engine.topology();
         }
+        if matches!(request, Request::CheckPublish { .. } | Request::CloseSession { .. })
+            && let Some(links) = self.adapter.links()
+        {
+            engine.count_links(links);
+        }
         if let Some(event) = self.sessions.execute(engine, session, request, now) {
             log_refusal(&event);
             let refusal = match &event {

@@ -158,11 +158,14 @@ impl Input {
         self.filled -= count;
     }
 
-    /// Returns memory before the connection waits. Only unfinished bytes are kept.
+    /// The size of the buffer if it is worth keeping until the next turn, and otherwise 0.
+    #[inline]
+    pub fn worth_keeping(&self, is_busy: bool) -> usize {
+        if self.limit.is_none() && (is_busy || self.filled >= KEEP_FROM) { self.buffer.len() } else { 0 }
+    }
+
+    /// Returns the buffer. Only unfinished bytes are kept.
     pub fn rest(&mut self) {
-        if self.buffer.is_empty() || (self.filled >= KEEP_FROM && self.limit.is_none()) {
-            return;
-        }
         if self.filled < self.buffer.len() {
             let unfinished = self.buffer[..self.filled].to_vec();
             put_back(std::mem::replace(&mut self.buffer, unfinished));

@@ -163,12 +163,9 @@ impl ConnectionStatus {
             Event::Close { reason: CloseReason::Operator(text) } => {
                 self.set_end_reason(|| format!("requested by an operator: {text}"));
             }
-            Event::Close { reason: CloseReason::ArrivingMessages(most) } => {
-                self.set_end_reason(|| CloseReason::arriving_text(*most))
-            }
-            Event::Close { reason: CloseReason::NotAllowed(why) | CloseReason::NodeLost(why) } => {
-                self.set_end_reason(|| why.clone())
-            }
+            Event::Close {
+                reason: CloseReason::NotAllowed(why) | CloseReason::NodeLost(why) | CloseReason::Memory(why),
+            } => self.set_end_reason(|| why.clone()),
             _ => {}
         }
         self.changed |= !matches!(

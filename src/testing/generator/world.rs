@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::oracle::definitions::Definitions;
 use crate::oracle::{disk, memory};
 use crate::os;
-use crate::plan::{Fault, Plan, Profile, Publishing, User};
+use crate::plan::{Fault, Plan, Profile, User};
 use crate::report::{Checked, violation};
 use crate::site::{Site, Target};
 use std::collections::BTreeSet;
@@ -81,11 +81,6 @@ impl World {
 
     pub fn deliveries(&self) -> usize {
         self.model.messages.iter().flat_map(|message| &message.entries).map(|it| it.deliveries.len()).sum()
-    }
-
-    pub fn has_open_transaction(&self) -> bool {
-        let transacts = |client: &&Client| client.profile.publishing == Publishing::Transactions;
-        self.clients.iter().filter(transacts).any(Client::is_waiting)
     }
 
     pub fn healthy_node(&self) -> usize {

@@ -4,12 +4,15 @@ use super::kinds::Code;
 use super::scan::Scan;
 use super::tracker::{Object, Symptom};
 use crate::{AppState, Listeners, cluster};
+use fairlead_engine::budget;
 use fairlead_engine::counters::Counter;
 
 /// A certificate is reported this long before it expires, in seconds.
 const CERTIFICATE_NOTICE: u64 = 14 * 86_400;
 const MEMORY_ALARM: &str = "Publishers are blocked, because the broker is short of memory.";
 const DISK_ALARM: &str = "Publishers are blocked, because the disk is almost full.";
+const OTHER_DISK_ACTION: &str = "Consume or purge the largest queues, which `fairlead ctl doctor` names on that node, or \
+    enlarge its disk. Stopping that node unblocks the publishers of replicated queues at once.";
 const DISK_STALLED: &str = "The disk does not respond, so nothing can be stored on it.";
 /// The broker's clock is reported from this many seconds ahead of the system clock.
 const CLOCK_NOTICE: u64 = 2;
@@ -51,17 +54,43 @@ fn other_cluster(state: &AppState) -> Option<Symptom> {
     Some(symptom.with_action(Some(action)))
 }
 
+/// Names the largest holder of memory, and the connection that holds the most if that matters.
+fn memory_alarm(state: &AppState) -> Symptom {
+    let (overview, memory) = (state.source.own_overview(), state.broker.memory());
+    let evidence = [("used_bytes", overview.memory_used), ("limit_bytes", overview.memory_limit)];
+    let report = memory.report();
+    let (holder, bytes) = report.holders.iter().copied().max_by_key(|it| it.1).unwrap_or_default();
+    let connection =
+        memory.largest_holder().filter(|it| it.bytes >= budget::LEAST_OF_HOLDER.of(report.limit));
+    let action = match holder {
+        "transactions" | "arriving" | "channels" => {
+            Some("Close the connection that holds the most memory, or give the broker more memory.")
+        }
+        "connections" => Some("Close idle connections, or give the broker more memory."),
+        "deliveries" => {
+            Some("Close the connections whose consumers do not read, or give the broker more memory.")
+        }
+        "departures" => {
+            Some("Start consumers for the dead-letter queues, or purge the queues whose dead letters wait.")
+        }
+        _ => None,
+    };
+    Symptom::new(Code::MemoryAlarm, Object::node(&state.options.node), MEMORY_ALARM, &evidence)
+        .with_detail(Some(format!("The largest holder is `{holder}`, with {bytes} bytes.")))
+        .with_detail(
+            connection
+                .map(|it| format!("Connection {} has {} bytes of {}.", it.connection, it.bytes, it.part)),
+        )
+        .with_action(action)
+}
+
 pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
     let node = || Object::node(&state.options.node);
     let largest = |index: usize| scan.largest[index].iter().map(|(_, queue)| queue.clone()).collect();
     let reasons = crate::health::not_ready(state);
     let is_stalled = reasons.iter().any(|it| it.reason == "disk_stalled");
     let of_reason = |reason: &str| match reason {
-        "memory_alarm" => {
-            let overview = state.source.own_overview();
-            let evidence = [("used_bytes", overview.memory_used), ("limit_bytes", overview.memory_limit)];
-            Some(Symptom::new(Code::MemoryAlarm, node(), MEMORY_ALARM, &evidence).with_related(largest(0)))
-        }
+        "memory_alarm" => Some(memory_alarm(state).with_related(largest(0))),
         "disk_alarm" => {
             let evidence = state
                 .source
@@ -143,8 +172,10 @@ pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
             (is_stalled, Code::DiskStalled, DISK_STALLED),
         ];
         let present = all.into_iter().filter(|(is_present, ..)| *is_present);
-        symptoms
-            .extend(present.map(|(_, code, summary)| Symptom::new(code, Object::node(&name), summary, &[])));
+        symptoms.extend(present.map(|(_, code, summary)| {
+            let action = (code == Code::DiskAlarm).then_some(OTHER_DISK_ACTION);
+            Symptom::new(code, Object::node(&name), summary, &[]).with_action(action)
+        }));
     }
     symptoms
 }

@@ -99,7 +99,10 @@ impl RequestBody {
     }
 
     fn keep(&self, permit: Option<OwnedSemaphorePermit>) -> Result<(), Fault> {
-        let permit = permit.ok_or(Fault::NoRequestMemory)?;
+        let has_room = |it: &OwnedSemaphorePermit| {
+            self.memory.broker.memory().has_room_for((it.num_permits() * UNIT) as u64)
+        };
+        let permit = permit.filter(has_room).ok_or(Fault::NoRequestMemory)?;
         match &mut self.state().permit {
             Some(held) => held.merge(permit),
             none => *none = Some(permit),

@@ -11,15 +11,16 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use fairlead_engine::budget;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// No answer is made while this many bytes are unread. The last answer of each party may exceed the limit, so that even
-/// the longest list can be read.
-const MAX_UNREAD: usize = 64 << 20;
+/// No answer is made while this many bytes are unread, or their share of a small memory limit. The last answer of each
+/// party may exceed that, so that even the longest list can be read.
+const MAX_UNREAD: u64 = 64 << 20;
 /// How long a request waits for others to be read.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
@@ -47,9 +48,9 @@ impl UnreadBytes {
     }
 
     /// Waits until another answer may be made.
-    async fn wait_for_room(&self, party: &Party) {
+    async fn wait_for_room(&self, party: &Party, limit: u64) {
         let has_room = |all: &HashMap<Party, usize>| {
-            !all.contains_key(party) || all.values().sum::<usize>() < MAX_UNREAD
+            !all.contains_key(party) || (all.values().sum::<usize>() as u64) < limit
         };
         // This fails only when there is no sender, and `self` is one.
         let _ = self.0.subscribe().wait_for(has_room).await;
@@ -78,7 +79,8 @@ pub(crate) async fn limit_unread(
     next: Next,
 ) -> Result<Response, Fault> {
     let party = request.extensions().get::<Caller>().map_or(Party::Anonymous, |caller| caller.party(&state));
-    timeout(MAX_WAIT, unread.wait_for_room(&party)).await.map_err(|_| Fault::TooMuchUnread)?;
+    let limit = budget::HTTP_RESPONSES.of(state.broker.memory().limit()).min(MAX_UNREAD);
+    timeout(MAX_WAIT, unread.wait_for_room(&party, limit)).await.map_err(|_| Fault::TooMuchUnread)?;
     let (head, body) = next.run(request).await.into_parts();
     // All answers are completely in memory already.
     let answer = to_bytes(body, usize::MAX).await.map_err(|_| Fault::Ending)?;
@@ -93,7 +95,7 @@ mod tests {
     async fn has_room(unread: &UnreadBytes) -> bool {
         tokio::select! {
             biased;
-            () = unread.wait_for_room(&Party::Anonymous) => true,
+            () = unread.wait_for_room(&Party::Anonymous, MAX_UNREAD) => true,
             () = ready(()) => false,
         }
     }
@@ -103,7 +105,7 @@ mod tests {
         let unread = UnreadBytes::default();
         let small = unread.send(Party::Anonymous, Bytes::from_static(b"small"));
         assert!(has_room(&unread).await);
-        let large = unread.send(Party::Anonymous, Bytes::from(vec![0; MAX_UNREAD]));
+        let large = unread.send(Party::Anonymous, Bytes::from(vec![0; MAX_UNREAD as usize]));
         assert!(!has_room(&unread).await);
         // Written parts keep the whole answer in memory until the last part is dropped.
         let rest = large.slice(1..);

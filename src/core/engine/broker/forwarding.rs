@@ -124,6 +124,18 @@ impl Broker {
         self.sessions.connect(endpoints, transport, now)
     }
 
+    /// Opens a connection that answers its client's handshake with the limit that [`Broker::connect_over`] has reported.
+    /// Returns `None` if the refusal names no limit, or too many clients are being refused.
+    #[must_use]
+    pub fn connect_to_refuse(
+        &self,
+        endpoints: Endpoints,
+        transport: Transport,
+        refusal: Refusal,
+    ) -> Option<Connection> {
+        self.sessions.connect_to_refuse(endpoints, transport, refusal)
+    }
+
     /// Opens the internal connection, which receives the messages for which `addressed` is true. It is not
     /// counted, and its deliveries need no settlement.
     ///

@@ -1,5 +1,6 @@
 //! Connects the memory budget to the process, and reports it to operators.
 
+use crate::connections::LargestHolder;
 use crate::runtime::{BridgeBuffers, BridgeWindow};
 use crate::runtime::{Holder, MemoryLevel, MemoryProbe};
 use crate::services::Services;
@@ -19,13 +20,14 @@ pub struct MemoryReport {
 }
 
 impl MemoryReport {
-    /// The bytes of all holders.
+    /// The bytes of all holders within the process.
     #[must_use]
     pub fn accounted(&self) -> u64 {
-        self.holders.iter().map(|(_, bytes)| bytes).sum()
+        let within = self.holders.iter().filter(|(name, _)| *name != Holder::Sockets.name());
+        within.map(|(_, bytes)| bytes).sum()
     }
 
-    /// The rest of the process: connections, the topology, threads, and free memory that the allocator keeps.
+    /// The rest of the process: the topology, threads, and free memory that the allocator keeps.
     #[must_use]
     pub fn unaccounted(&self) -> u64 {
         self.process.saturating_sub(self.accounted())
@@ -71,6 +73,24 @@ impl ProcessMemory<'_> {
     /// Counts the bytes that a bridge has encoded and not written.
     pub fn update_output(&self, buffers: &mut BridgeBuffers, unwritten: u64) {
         buffers.set_output(self.0.runtime().memory(), unwritten);
+    }
+
+    /// The connection that holds the most memory.
+    #[must_use]
+    pub fn largest_holder(&self) -> Option<LargestHolder> {
+        self.0.connections().largest_holder()
+    }
+
+    /// The bytes that the process may use.
+    #[must_use]
+    pub fn limit(&self) -> u64 {
+        self.0.runtime().memory().limit()
+    }
+
+    /// Whether the process has room to borrow these bytes.
+    #[must_use]
+    pub fn has_room_for(&self, bytes: u64) -> bool {
+        bytes <= self.0.runtime().memory().largest_read()
     }
 
     /// The present figures.

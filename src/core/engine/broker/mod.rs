@@ -158,6 +158,7 @@ impl Broker {
             services.queues().next_due(now),
             services.coordinator().branches().next(),
             alarms,
+            services.connections().reclaim(services.runtime(), now),
             eviction.retry_at(now),
             delays,
             cluster,

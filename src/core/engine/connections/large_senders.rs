@@ -10,6 +10,8 @@ use std::task::Waker;
 
 /// A connection loses its turn if it does not send [`PROGRESS_BYTES`] within this many milliseconds.
 const TURN_TIMEOUT: u64 = 1000;
+/// The same while it sends nothing at all, if its message is small enough to stay unfinished beside the next one.
+const SILENT_TIMEOUT: u64 = 100;
 const PROGRESS_BYTES: u64 = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -55,6 +57,8 @@ struct Turn {
     /// The bytes that the connection held when it last made progress.
     bytes: u64,
     ends_at: Time,
+    /// An earlier end, while the connection sends nothing.
+    silence_ends_at: Option<Time>,
 }
 
 impl LargeSenders {
@@ -67,9 +71,14 @@ impl LargeSenders {
         now: Time,
     ) -> Admission {
         let mut line = self.line.lock();
-        let renewed =
-            |ticket| Turn { ticket, bytes: demand.bytes, ends_at: now.after_milliseconds(TURN_TIMEOUT) };
+        let renewed = |ticket| Turn {
+            ticket,
+            bytes: demand.bytes,
+            ends_at: now.after_milliseconds(TURN_TIMEOUT),
+            silence_ends_at: None,
+        };
         if let Some(turn) = line.turn.as_mut().filter(|turn| Some(turn.ticket) == *ticket) {
+            turn.silence_ends_at = None;
             if demand.is_held || demand.bytes >= turn.bytes + PROGRESS_BYTES {
                 *turn = renewed(turn.ticket);
             }
@@ -89,13 +98,28 @@ impl LargeSenders {
         if line.waiting.keys().next() != Some(&own) {
             return Admission::Wait;
         }
-        if line.turn.as_ref().is_some_and(|turn| now < turn.ends_at) {
+        if line
+            .turn
+            .as_ref()
+            .is_some_and(|turn| now < turn.ends_at && turn.silence_ends_at.is_none_or(|end| now < end))
+        {
             return Admission::First;
         }
         line.waiting.pop_first();
         line.turn = Some(renewed(own));
         wake_first(line);
         Admission::Read
+    }
+
+    /// Shortens the turn of a connection that has nothing to read.
+    pub(crate) fn note_silence(&self, ticket: Ticket, now: Time) {
+        if let Some(turn) = self.line.lock().turn.as_mut().filter(|turn| turn.ticket == ticket) {
+            turn.silence_ends_at.get_or_insert(now.after_milliseconds(SILENT_TIMEOUT));
+        }
+    }
+
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.line.lock().waiting.is_empty()
     }
 
     /// Ends a connection's turn or its wait.

@@ -5,12 +5,14 @@
 
 mod activity;
 pub(crate) mod client_ids;
+mod holdings;
 pub(crate) mod large_senders;
 mod names;
 
 pub(crate) use activity::{ConsumerCounters, PublisherName};
 pub use activity::{MAX_PUBLISHERS, Settlements, client_name};
 pub(crate) use client_ids::IdClaim;
+pub use holdings::LargestHolder;
 pub(crate) use names::ScopedName;
 
 use crate::queue::QueueCell;
@@ -57,9 +59,7 @@ pub struct Entry {
     pub(crate) connected_at: Time,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) description: ArcSwapOption<Description>,
-
-    /// Bytes of messages that have not arrived completely.
-    arriving: AtomicU64,
+    pub(crate) holdings: holdings::Holdings,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     messages_in: AtomicU64,
@@ -208,10 +208,8 @@ pub(crate) struct Connections {
     open: Mutex<OpenConnections>,
     /// Notified when a connection that had changed has described itself, or has gone.
     described: Notify,
-    /// Bytes of messages that have not arrived completely, over all connections.
-    arriving: AtomicU64,
-    /// The connections that were told to close because of these bytes, and still hold some. Rank: above `open`.
-    closing_for_memory: Mutex<Vec<Arc<Entry>>>,
+    /// Rank: above `open`.
+    reclaiming: Mutex<holdings::Reclaiming>,
     /// Whether the broker is shutting down.
     draining: AtomicBool,
     pub(crate) large_senders: large_senders::LargeSenders,
@@ -242,8 +240,7 @@ impl OpenConnections {
             connected_at: now,
             outbox: Arc::new(Outbox::new(self.deliveries.clone(), self.next)),
             description: ArcSwapOption::empty(),
-
-            arriving: AtomicU64::new(0),
+            holdings: holdings::Holdings::default(),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             messages_in: AtomicU64::new(0),
@@ -288,7 +285,11 @@ impl Connections {
 
     /// Create a connection that is neither counted nor listed.
     pub(crate) fn unlisted(&self, endpoints: Endpoints, now: Time) -> Arc<Entry> {
-        self.open.lock().entry(endpoints, Transport::default(), now)
+        self.unlisted_over(endpoints, Transport::default(), now)
+    }
+
+    pub(crate) fn unlisted_over(&self, endpoints: Endpoints, transport: Transport, now: Time) -> Arc<Entry> {
+        self.open.lock().entry(endpoints, transport, now)
     }
 
     /// Count a login of this user, if fewer than `limit` of the user's connections are logged in.
@@ -300,32 +301,6 @@ impl Connections {
         }
         *connections += 1;
         Ok(())
-    }
-
-    /// Records how many bytes a connection holds of incomplete messages. Above `most` in all, the connection with the
-    /// largest share is closed, so that one stalled large message cannot get the small ones of others refused.
-    pub(crate) fn note_arriving(&self, entry: &Entry, bytes: u64, most: u64) {
-        let before = entry.arriving.swap(bytes, Ordering::Relaxed);
-        let difference = bytes.wrapping_sub(before);
-        let total = self.arriving.fetch_add(difference, Ordering::Relaxed).wrapping_add(difference);
-        if bytes > before && total > most {
-            self.close_largest_sender(total, most);
-        }
-    }
-
-    #[cold]
-    fn close_largest_sender(&self, total: u64, most: u64) {
-        let share = |entry: &Arc<Entry>| entry.arriving.load(Ordering::Relaxed);
-        let mut closing = self.closing_for_memory.lock();
-        closing.retain(|entry| share(entry) > 0);
-        if total.saturating_sub(closing.iter().map(share).sum()) <= most {
-            return;
-        }
-        let others = self.all().into_iter().filter(|entry| closing.iter().all(|it| it.id != entry.id));
-        let Some(largest) = others.max_by_key(share) else { return };
-        closing.push(Arc::clone(&largest));
-        drop(closing);
-        largest.outbox.send_urgently(Event::Close { reason: CloseReason::ArrivingMessages(most) });
     }
 
     /// Store a connection's new description.

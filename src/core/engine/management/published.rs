@@ -175,7 +175,7 @@ impl Reports {
             backlog,
             branches,
             branches_prepared,
-            delayed_memory: self.services.runtime().delay_budget().used(),
+            delayed_memory: self.services.runtime().memory().delays().bytes(),
             memory_used: self.services.runtime().memory().used(),
             memory_limit: self.services.runtime().memory().stop_above(),
             memory_alarm: self.services.runtime().pressure().memory(),

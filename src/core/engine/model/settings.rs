@@ -21,7 +21,7 @@ pub struct Settings {
     pub topology: TopologyBounds,
     /// Most bytes of publishes in an uncommitted transaction.
     pub transaction_bytes: u64,
-    /// Most bytes of memory for all open transactions.
+    /// Most bytes of memory for all open transactions. They get less if others have used up the pool.
     pub transaction_memory: u64,
     /// The response to an acknowledgement timeout, unless the queue has its own.
     pub timeout_action: TimeoutAction,

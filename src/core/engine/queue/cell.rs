@@ -13,7 +13,7 @@ use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_conf
 use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
 use crate::queue::memory::delivery_budget::{UNSETTLED_GROUP, add_reserve, has_reserve};
-use crate::queue::memory::departing::{DepartingLetters, TakenLetters};
+use crate::queue::memory::departing::DepartingLetters;
 use crate::queue::memory::eviction::{Evictability, Stage};
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
@@ -22,6 +22,7 @@ use crate::runtime::outbox::Outbox;
 use crate::runtime::{Charge, Deadline, Runtime};
 use crate::store::Log;
 use crate::topology::VirtualHost;
+use fairlead_journal::Space;
 use fairlead_kernel::command::Command;
 use fairlead_kernel::effect::{Attached, DeliveryBatch, DeliveryCursor, Effects, Slot};
 use fairlead_kernel::message::HeadReaders;
@@ -204,7 +205,9 @@ impl QueueCell {
     /// Takes the queue and its log out of the cell. Whoever still has the cell finds a deleted queue.
     pub(crate) fn surrender(&self, queues: &Queues) -> (Queue, Log) {
         let gone = Inner::deleted(self.id, *queues.runtime.readers());
-        let Inner { queue, log, memory, unsettled, .. } = std::mem::replace(&mut *self.inner.lock(), gone);
+        let Inner { queue, log, memory, unsettled, mut departing, .. } =
+            std::mem::replace(&mut *self.inner.lock(), gone);
+        departing.take(&queues.runtime, usize::MAX);
         queues.runtime.memory_changed(-memory);
         queues.delivery_budget.replace_unsettled(unsettled, 0);
         self.count_delayed_memory(queues, 0);
@@ -239,9 +242,7 @@ impl QueueCell {
                 add_reserve(&mut scratch.effects.allowance, queues.runtime.memory());
             }
         }
-        inner.queue.set_delay_admission(
-            queues.runtime.delay_budget().admission(queues.runtime.memory().stop_above()),
-        );
+        inner.queue.set_delay_admission(queues.runtime.memory().delay_admission());
         guard
     }
 
@@ -253,11 +254,14 @@ impl QueueCell {
         now: Time,
     ) {
         let inner = &mut *guard;
-        inner.deliver(scratch, now);
-        if inner.departing.collect(&queues.runtime, &mut scratch.effects) {
+        let delivered = inner.deliver(scratch, now);
+        if inner.departing.collect(&queues.runtime, &mut inner.queue, &mut scratch.effects) {
             scratch.dead_letter_queues.push(Arc::clone(self));
         }
         let has_taken = inner.log.has_store() && inner.intake_now() > inner.intake;
+        if inner.queue.contents().delayed_memory() > 0 {
+            self.spill_delayed_if_short(inner, queues);
+        }
         inner.log.after_step(&mut inner.queue);
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
@@ -284,6 +288,7 @@ impl QueueCell {
             queues.runtime.counters().add(Counter::Redelivered, redelivered);
         }
         queues.runtime.memory_changed(grown);
+        queues.runtime.note_intake(delivered);
         scratch.wake();
         note_effects(self, queues, scratch, now);
         if !waiting.is_empty() {
@@ -296,6 +301,20 @@ impl QueueCell {
         if grown > 0 {
             queues.free_memory_if_short();
         }
+    }
+
+    #[inline(never)]
+    fn spill_delayed_if_short(&self, inner: &mut Inner, queues: &Queues) {
+        let memory = queues.runtime.memory();
+        self.count_delayed_memory(queues, inner.queue.contents().delayed_memory());
+        let Some(store) = queues.store.as_ref().filter(|_| memory.are_delays_short()) else { return };
+        if store.space() == Space::Enough
+            && queues.runtime.settings().spill_transient
+            && !inner.queue.is_gone()
+        {
+            inner.log.spill_delayed(store, &mut inner.queue);
+        }
+        inner.log.before_step(&mut inner.queue, memory);
     }
 
     /// Lets `free` reduce the memory of the queue between two steps.
@@ -317,7 +336,9 @@ impl QueueCell {
     fn count_delayed_memory(&self, queues: &Queues, bytes: usize) {
         if bytes > 0 || self.figures.has_rare() {
             let before = self.figures.rare_for_update().delayed_memory.swap(bytes as u64, Ordering::Relaxed);
-            queues.runtime.delay_budget().replace(before, bytes as u64);
+            if before != bytes as u64 {
+                queues.runtime.memory().delays().change((bytes as u64).wrapping_sub(before).cast_signed());
+            }
         }
     }
 
@@ -376,15 +397,15 @@ impl QueueCell {
         holds(&self.figures.ready) && holds(&self.figures.consumers)
     }
 
-    /// See [`DepartingLetters::take`].
-    pub(super) fn take_dead_letters(&self, most: usize) -> Option<TakenLetters> {
-        self.inner.lock().departing.take(most)
+    /// Whether the queue has consumers and no message for them, as of the last step.
+    pub(crate) fn is_awaiting_messages(&self) -> bool {
+        self.figures.consumers.load(Ordering::Relaxed) > 0 && !self.is_behind()
     }
 
-    /// See [`DepartingLetters::put_back`].
-    pub(super) fn put_dead_letters_back(&self, letters: TakenLetters, unloads: bool) -> bool {
+    /// Accesses the dead letters that wait to be sent, between steps.
+    pub(super) fn with_letters<R>(&self, look: impl FnOnce(&mut DepartingLetters, &mut Queue) -> R) -> R {
         let Inner { queue, departing, .. } = &mut *self.inner.lock();
-        departing.put_back(letters, unloads.then_some(queue))
+        look(departing, queue)
     }
 
     pub(super) fn unsent_dead_letters(&self) -> u64 {
@@ -425,12 +446,13 @@ impl Inner {
         }
     }
 
-    /// Put deliveries into outboxes.
-    fn deliver(&mut self, scratch: &mut Scratch, now: Time) {
-        let Scratch { effects, wakers, undeliverable, .. } = scratch;
+    /// Puts deliveries into outboxes, and returns their bytes.
+    fn deliver(&mut self, scratch: &mut Scratch, now: Time) -> u64 {
+        let (Scratch { effects, wakers, undeliverable, .. }, mut bytes) = (scratch, 0);
         loop {
             let links = &self.links;
             effects.drain_deliveries(|slot, batch| {
+                bytes += batch.runs().iter().map(|run| run.cost).sum::<u64>();
                 match outbox_of(links, slot).map(|outbox| outbox.deliver(batch)) {
                     Some(Ok(waker)) => wakers.extend(waker),
                     _ => undeliverable.push(std::mem::take(batch)),
@@ -461,6 +483,7 @@ impl Inner {
             self.links = Vec::new();
             self.windows = SessionWindows::default();
         }
+        bytes
     }
 
     /// Take the waiting confirms, if the queue has room or has been deleted.

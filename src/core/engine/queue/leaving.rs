@@ -3,17 +3,14 @@
 use super::Queues;
 use crate::queue::cell::QueueCell;
 use crate::queue::scratch::Scratch;
-use crate::runtime::Memory;
 use crate::runtime::counters::Counter;
+use crate::runtime::{Memory, budget};
 use fairlead_kernel::command::DropReason;
 use fairlead_kernel::message::DeathReason;
 use fairlead_kernel::queue::KeptLetter;
 use fairlead_kernel::{QueueId, Sequence, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The bytes of the memory limit per waiting dead letter of one queue. A letter takes about a twentieth of this.
-const LIMIT_PER_LETTER: u64 = 2048;
 
 /// An entry on its way to other queues.
 #[derive(Debug)]
@@ -58,7 +55,7 @@ impl Leaving {
 /// stop well below the memory alarm, which would also block the attempts that free them.
 fn max_set_aside(memory: &Memory) -> u64 {
     let has_room = memory.used() < memory.evict_above().midpoint(memory.stop_above());
-    if has_room { memory.limit() / LIMIT_PER_LETTER } else { 0 }
+    if has_room { memory.share(budget::SMALL_ENTRIES) } else { 0 }
 }
 
 /// Removes entries from their source, except those that must arrive and have not.

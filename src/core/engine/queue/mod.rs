@@ -69,7 +69,7 @@ use crate::queue::paging::ReadRequests;
 use crate::queue::paging::postponed::PostponedReads;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
-use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime, run_blocking};
+use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime, budget, run_blocking};
 use crate::store::{Log, Store, outlives_restart};
 use crate::topology::{VirtualHost, VirtualHosts};
 use arc_swap::Guard;
@@ -245,8 +245,11 @@ impl Queues {
 
     /// The bytes that are left of the share for consumers' transfer windows.
     pub(crate) fn window_room(&self) -> usize {
-        let room =
-            (self.runtime.memory().limit() / 16).saturating_sub(self.delivery_budget.windows().bytes());
+        let room = self
+            .runtime
+            .memory()
+            .share(budget::WINDOWS)
+            .saturating_sub(self.delivery_budget.windows().bytes());
         usize::try_from(room).unwrap_or(usize::MAX)
     }
 
@@ -430,7 +433,7 @@ impl Queues {
     pub(crate) fn purge_cell(&self, cell: &Arc<QueueCell>, now: Time) -> u64 {
         Scratch::with(|scratch| {
             let mut mark = None;
-            let mut purged = 0;
+            let mut purged = self.purge_waiting_letters(cell, scratch, now);
             loop {
                 let step = cell.enter(self, scratch, now, |q| {
                     if mark.is_none() {
@@ -550,6 +553,7 @@ impl Queues {
     /// Sends pending dead letters, and ticks the queues whose deadlines have passed. Returns whether work
     /// remains.
     pub(crate) fn run_due(&self, now: Time) -> bool {
+        self.unload_letters_if_held_back();
         let has_dead_letters =
             self.left_dead_letters_due(now) == Some(now) && self.send_left_dead_letters(now);
         if !self.has_its_queues() {

@@ -5,7 +5,6 @@ pub(crate) mod audit;
 mod blocking;
 mod clock;
 pub mod counters;
-mod delay_budget;
 mod delays;
 mod discards;
 pub mod events;
@@ -14,6 +13,7 @@ mod janitor;
 mod log_limit;
 mod memory;
 pub mod outbox;
+mod paused;
 mod pressure;
 
 pub(crate) use blocking::{BoxFuture, run_blocking};
@@ -26,14 +26,14 @@ pub use history::{History, QueueHistory, RETENTION};
 pub(crate) use history::{Round, TICK_SECONDS, tick_of};
 pub(crate) use janitor::{Deadline, Janitor, NEVER};
 pub use log_limit::LogLimit;
-pub use memory::{BridgeBuffers, BridgeWindow, LOW_ON_MEMORY, MemoryLevel, MemoryProbe};
+pub use memory::{BridgeBuffers, BridgeWindow, LOW_ON_MEMORY, MemoryLevel, MemoryProbe, budget};
 pub(crate) use memory::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount, OVERHEAD};
+pub(crate) use paused::PausedReaders;
 pub(crate) use pressure::{Alarms, DiskState};
 pub use pressure::{LOW_ON_DISK, NodeAlarm};
 
 use crate::model::Settings;
 use crate::runtime::counters::Counters;
-use crate::runtime::delay_budget::DelayBudget;
 use crate::runtime::delays::Delays;
 use crate::runtime::events::{BrokerEvent, Events};
 use crate::runtime::pressure::Pressure;
@@ -45,8 +45,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::Waker;
 
-/// A generous estimate of the bytes that a new queue or connection takes.
-const OBJECT_BYTES: u64 = 32 << 10;
+/// A generous estimate of the bytes that a declaration allocates.
+const DECLARATION_BYTES: u64 = 32 << 10;
 /// Milliseconds after which whatever waits for memory checks again.
 pub(crate) const MEMORY_RETRY: u64 = 10;
 
@@ -57,7 +57,6 @@ pub(crate) struct Runtime {
     discards: DiscardTotals,
     events: Events,
     memory: Memory,
-    delay_budget: DelayBudget,
     /// A single broker has every format.
     cluster_format: AtomicU32,
     pressure: Pressure,
@@ -75,7 +74,6 @@ impl Runtime {
             discards: DiscardTotals::default(),
             events: Events::default(),
             memory: Memory::new(settings),
-            delay_budget: DelayBudget::default(),
             cluster_format: AtomicU32::new(u32::MAX),
             pressure: Pressure::new(settings.journal_pending),
             readers,
@@ -118,16 +116,6 @@ impl Runtime {
 
     pub(crate) fn set_cluster_format(&self, format: u32) {
         self.cluster_format.store(format, Ordering::Relaxed);
-    }
-
-    /// The bytes of delayed messages above which delayed publishes are refused.
-    pub(crate) fn delay_memory_limit(&self) -> u64 {
-        DelayBudget::for_publishes(self.memory.stop_above())
-    }
-
-    #[inline]
-    pub(crate) fn delay_budget(&self) -> &DelayBudget {
-        &self.delay_budget
     }
 
     #[inline]
@@ -194,18 +182,35 @@ impl Runtime {
         self.memory.process().level()
     }
 
-    /// Refuses an operation that takes memory for a long time, if the process has reached this level.
-    pub(crate) fn check_memory(&self, refused_from: MemoryLevel) -> Result<(), Refusal> {
-        self.note_intake(OBJECT_BYTES);
-        match self.memory.process().level() >= refused_from {
-            true => Err(Refusal::TooMany { bound: Bound::Memory, limit: self.memory.limit() }),
-            false => Ok(()),
+    /// Refuses to let a holder add these bytes, unless there is a permit for them.
+    pub(crate) fn check_memory(&self, holder: Holder, bytes: u64) -> Result<(), Refusal> {
+        self.note_intake(bytes);
+        if self.memory.admits(holder, bytes) { Ok(()) } else { Err(self.lack_of_memory()) }
+    }
+
+    /// Refuses a new queue, exchange or binding. They outlive their clients, so only the process's memory limits them.
+    pub(crate) fn check_memory_for_declaration(&self) -> Result<(), Refusal> {
+        self.note_intake(DECLARATION_BYTES);
+        if self.memory.process().level() < MemoryLevel::Critical {
+            Ok(())
+        } else {
+            Err(self.lack_of_memory())
         }
+    }
+
+    fn lack_of_memory(&self) -> Refusal {
+        Refusal::TooMany { bound: Bound::Memory, limit: self.memory.limit() }
+    }
+
+    /// The most bytes that all open transactions may have now.
+    pub(crate) fn transaction_memory(&self) -> u64 {
+        self.settings().transaction_memory.min(self.memory.allowed_for(Holder::Transactions))
     }
 
     /// Has the timer task wake a connection that waits for memory.
     pub(crate) fn pause_reader(&self, connection: ConnectionId, waker: &Waker) {
-        if self.memory.paused().add(connection, waker) {
+        let is_first = self.memory.paused().lock().add(connection, waker);
+        if is_first {
             self.janitor.wake();
         }
     }

@@ -245,11 +245,12 @@ impl<'a> Alarms<'a> {
     /// Lets the publishers that wait for memory check again, if that is due. Returns when it is due next.
     fn wake_paused(&self, now: Time) -> Option<Time> {
         let (paused, retry_at) = (self.runtime.memory().paused(), &self.runtime.pressure().retry_at);
-        if now.0 >= retry_at.load(Ordering::Relaxed) && !paused.is_empty() {
+        if now.0 >= retry_at.load(Ordering::Relaxed) && !paused.lock().is_empty() {
             retry_at.store(now.after_milliseconds(MEMORY_RETRY).0, Ordering::Relaxed);
-            paused.wake_all();
+            let readers = std::mem::take(&mut *paused.lock());
+            readers.wake_all();
         }
-        (!paused.is_empty()).then(|| Time(retry_at.load(Ordering::Relaxed)))
+        (!paused.lock().is_empty()).then(|| Time(retry_at.load(Ordering::Relaxed)))
     }
 
     /// Note how much memory is used, for the next check. Returns what was noted before.

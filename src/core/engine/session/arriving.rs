@@ -1,9 +1,11 @@
 //! Limits the memory of messages that have not been received completely, by pausing their senders.
 
 use crate::connections::large_senders::{Admission, Demand, Ticket};
-use crate::runtime::{Holder, Memory, MemoryLevel, Runtime};
+use crate::runtime::{Holder, Memory, MemoryLevel, Runtime, budget};
 use crate::session::caller::Caller;
+use fairlead_kernel::Time;
 use fairlead_kernel::queue::LARGE_MESSAGE;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 /// Messages below this size may exceed the share by half, so that they do not wait behind much larger ones.
@@ -23,9 +25,10 @@ const FRAMING_BYTES: u64 = 1 << 10;
 pub(super) struct Arriving {
     bytes: u64,
     ticket: Option<Ticket>,
+    is_silent: bool,
 }
 
-/// With the largest message, a quarter of the limit, this stays below the bound at which a connection is closed.
+/// [`budget::INCOMPLETE`], in proportion to the bound at which a connection is closed.
 fn share(memory: &Memory) -> u64 {
     memory.arriving_most() / 8
 }
@@ -38,7 +41,15 @@ fn is_scarce(runtime: &Runtime) -> bool {
         MemoryLevel::Tight => 1,
         MemoryLevel::High | MemoryLevel::Critical | MemoryLevel::Exhausted => return true,
     };
-    runtime.pressure().memory() || memory.account(Holder::Arriving).bytes() > shares * share(memory)
+    runtime.pressure().memory()
+        || memory.account(Holder::Arriving).bytes() > shares * share(memory)
+        || is_forwarding_full(memory)
+}
+
+/// Blocking the publishers is not enough then, because each of them may finish the messages that it has credit for.
+#[inline]
+fn is_forwarding_full(memory: &Memory) -> bool {
+    memory.account(Holder::Forwarding).bytes() > memory.share(budget::MOST_FORWARDING)
 }
 
 /// The limit of detached sessions is enough to bound replay buffers of this size.
@@ -58,7 +69,11 @@ impl Arriving {
         }
         runtime.holder_changed(Holder::Arriving, difference);
         let connections = caller.services.connections();
-        connections.note_arriving(&caller.entry, bytes, runtime.memory().arriving_most());
+        caller.entry.holdings.incomplete.store(bytes, Ordering::Relaxed);
+        let most = runtime.memory().arriving_most();
+        if bytes > before && runtime.memory().account(Holder::Arriving).bytes() > most {
+            connections.close_largest_sender(most);
+        }
         if bytes == 0 || bytes + FRAMING_BYTES < before {
             connections.large_senders.leave(&mut self.ticket);
         } else {
@@ -70,7 +85,7 @@ impl Arriving {
     pub(super) fn fits_replay_share(&self, caller: &Caller) -> bool {
         let memory = caller.services.runtime().memory();
         let others = memory.account(Holder::SessionReplay).bytes().saturating_sub(self.bytes);
-        self.bytes <= SMALL_REPLAY_BYTES || others < memory.limit() / 8
+        self.bytes <= SMALL_REPLAY_BYTES || others < memory.share(budget::DELIVERIES)
     }
 
     /// See [`Connection::read_limit`](crate::Connection::read_limit).
@@ -78,6 +93,27 @@ impl Arriving {
     pub(super) fn read_limit(&self, caller: &Caller, is_disk_scarce: bool) -> Option<usize> {
         ((is_disk_scarce || is_scarce(caller.services.runtime())) && self.bytes < MEDIUM_BYTES)
             .then_some(SCARCE_BYTES)
+    }
+
+    /// See [`Connection::is_client_silent`](crate::Connection::is_client_silent).
+    #[inline]
+    pub(super) fn is_silent(&mut self, caller: &Caller, has_input: impl FnOnce() -> bool, now: Time) -> bool {
+        let is_silent = self.bytes >= SCARCE_BYTES as u64 && !has_input();
+        if is_silent != self.is_silent {
+            self.change_silence(caller, is_silent, now);
+        }
+        is_silent
+    }
+
+    fn change_silence(&mut self, caller: &Caller, is_silent: bool, now: Time) {
+        self.is_silent = is_silent;
+        caller.entry.holdings.silent_since.store(if is_silent { now.0 } else { 0 }, Ordering::Relaxed);
+        let memory = caller.services.runtime().memory();
+        if let Some(ticket) = self.ticket.filter(|_| is_silent && self.bytes < MEDIUM_BYTES)
+            && memory.account(Holder::Arriving).bytes() < memory.arriving_most() / 4 * 3
+        {
+            caller.services.connections().large_senders.note_silence(ticket, now);
+        }
     }
 
     /// Ready when the connection may send more of its message.
@@ -105,9 +141,11 @@ impl Arriving {
             && (services
                 .store()
                 .is_some_and(|it| it.is_behind(services.runtime().pressure().pending_most()))
-                || memory.account(Holder::Forwarding).bytes() > memory.limit() / 32);
+                || memory.account(Holder::Forwarding).bytes() > memory.share(budget::FORWARDING));
         // Returned messages wait for no share, so only the senders can be stopped when too many are unread.
-        let is_held = is_held || memory.account(Holder::Deliveries).bytes() > memory.max_deliveries();
+        let is_held = is_held
+            || is_forwarding_full(memory)
+            || memory.account(Holder::Deliveries).bytes() > memory.share(budget::MOST_DELIVERIES);
         let share = if self.bytes < MEDIUM_BYTES { share(memory) / 2 * 3 } else { share(memory) };
         let (excess, senders) = (
             memory.account(Holder::Arriving).bytes().saturating_sub(share),

@@ -17,6 +17,7 @@ use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::declarations::Declared;
 use crate::session::dispatcher::Dispatcher;
 use crate::session::login::Login;
+use crate::session::permits::{Permits, SocketPermit};
 use crate::session::publish::Publisher;
 use crate::session::publish::routing::RouteFilter;
 use crate::session::queries::Queries;
@@ -49,6 +50,7 @@ pub struct Connection {
     /// The state of a SCRAM login that is in progress.
     pub(super) login: Option<Box<Login>>,
     pub(super) sessions: SessionTable,
+    permits: Permits,
     pub(super) declared: Declared,
     pub(super) publisher: Publisher,
     pub(super) arriving: Arriving,
@@ -61,12 +63,15 @@ pub struct Connection {
     /// Whether an event has reported the opening of the connection.
     is_announced: bool,
     has_ended: bool,
+    /// Set if the connection exists only to tell its client why it is refused.
+    pub(super) refused: Option<Box<(Refusal, Charge)>>,
 }
 
 impl Connection {
     pub(crate) fn new(caller: Caller, dispatcher: Arc<dyn Dispatcher>) -> Connection {
         Connection {
             quota: Quota::new(caller.id),
+            permits: Permits::new(&caller),
             caller,
             dispatcher,
             login: None,
@@ -81,6 +86,7 @@ impl Connection {
             unwritten: Charge::default(),
             is_announced: false,
             has_ended: false,
+            refused: None,
         }
     }
 
@@ -178,6 +184,51 @@ impl Connection {
     /// time finish a large message.
     pub fn holds_incomplete(&mut self, bytes: u64) {
         self.arriving.set(&self.caller, bytes);
+    }
+
+    /// Whether the client has stopped in the middle of a large message. `has_input` is asked only if there is such a
+    /// message. Do not read a silent connection, and do not let it wait in [`Connection::poll_caught_up`], where it would
+    /// take the turn of a client that has something to send.
+    #[inline]
+    pub fn is_client_silent(&mut self, has_input: impl FnOnce() -> bool, now: Time) -> bool {
+        self.arriving.is_silent(&self.caller, has_input, now)
+    }
+
+    /// Whether the connection may keep a read buffer of this size until its next turn. 0 returns the permit.
+    #[inline]
+    pub fn may_keep_read_buffer(&mut self, bytes: usize) -> bool {
+        self.permits.cover_read_buffer(&self.caller, bytes as u64)
+    }
+
+    /// An empty permit for the buffers of the connection's socket.
+    #[must_use]
+    pub fn socket_permit(&self) -> SocketPermit {
+        SocketPermit::new(&self.caller)
+    }
+
+    /// Takes permits for the adapter's links, which include its consumers. The connection is closed if there are none.
+    pub fn count_links(&mut self, links: usize) {
+        self.permits.sending_links = links.saturating_sub(self.subscriptions.len());
+        self.update_permits();
+    }
+
+    /// Takes the permit for one more consumer.
+    pub(super) fn permit_consumer(&mut self) -> Result<(), Refusal> {
+        self.permits.cover(&self.caller, self.sessions.len(), self.subscriptions.len() + 1)
+    }
+
+    /// Makes the permits match what the connection has. Opening a channel has no refusal of its own in most protocols,
+    /// so the connection is closed if it has too much.
+    pub(super) fn update_permits(&mut self) {
+        let (channels, consumers) = (self.sessions.len(), self.subscriptions.len());
+        if self.permits.cover(&self.caller, channels, consumers).is_err() {
+            let links = consumers + self.permits.sending_links;
+            let text = format!(
+                "the broker has no memory for further channels or links; this connection has {channels} channels, \
+                 and {links} links or consumers"
+            );
+            self.caller.outbox().send_urgently(Event::Close { reason: CloseReason::Memory(text) });
+        }
     }
 
     /// The most bytes to read from the socket at a time, if memory or disk space is so scarce that this is limited.
@@ -330,6 +381,7 @@ impl Connection {
 
     /// Frees the memory that only a busy connection needs.
     pub fn rest(&mut self) {
+        self.update_permits();
         self.publisher.forget_routes();
         self.free_output_buffers();
     }
@@ -398,6 +450,9 @@ impl Connection {
     /// Opens a virtual host, if the user may use it and it has capacity.
     pub(super) fn open_host(&mut self, name: String, now: Time) -> Answer {
         let caller = &self.caller;
+        if let Some(refused) = &self.refused {
+            return Err(refused.0.clone());
+        }
         self.dispatcher.admit(caller.id)?;
         let Some(host) = caller.services.hosts().host(&name) else {
             return Err(Refusal::NoVirtualHost(name));
@@ -553,6 +608,7 @@ impl Connection {
         self.publisher.backlog().close(&self.caller);
         self.holds_incomplete(0);
         self.unwritten.clear();
+        self.permits = Permits::default();
         let outcome = self.caller.outcome_for_end(end);
         self.remove_consumers(None, unsettled, outcome, now);
         let (caller, services) = (&self.caller, self.caller.services());
@@ -570,7 +626,7 @@ impl Connection {
             services.connections().names.release_all(services.runtime(), caller.id);
             caller.release_client_id();
             services.connections().close(caller.id, caller.user.as_ref());
-            services.counters().add(Counter::ConnectionsClosed, 1);
+            services.counters().add(Counter::ConnectionsClosed, self.refused.is_none().into());
         }
     }
 
@@ -579,7 +635,7 @@ impl Connection {
         let Caller { services, id, entry, .. } = &self.caller;
         let caller = Caller { id: *id, ..Caller::new(services, Arc::clone(entry), Role::Client) };
         let mut ended = Connection::new(caller, self.dispatcher.for_outbox(&entry.outbox));
-        ended.has_ended = true;
+        (ended.has_ended, ended.permits) = (true, Permits::default());
         std::mem::replace(self, ended)
     }
 }

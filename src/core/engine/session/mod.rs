@@ -2,7 +2,7 @@
 //!
 //! - `connection`, `requests`: the interface of a connection, which delegates to the parts below
 //! - `caller`, `role`, `login`: who uses the connection, and with which rights
-//! - `table`: the open sessions
+//! - `table`, `permits`: the open sessions, and the memory that they may take
 //! - `publish`, `consume`, `transactions`: messages
 //! - `declarations`, `queries`: exchanges, queues and bindings
 //! - `output`, `arriving`: deliveries that are being sent, and messages that are still being received
@@ -19,6 +19,7 @@ mod dispatcher;
 pub(crate) mod internal;
 mod login;
 mod output;
+mod permits;
 mod publish;
 mod queries;
 mod requests;
@@ -33,6 +34,7 @@ pub use connection::Connection;
 pub(crate) use consume::subscriptions::Consumer;
 pub(crate) use declarations::Effect;
 pub(crate) use dispatcher::{Dispatcher, LocalDispatcher, Requester};
+pub use permits::SocketPermit;
 pub(crate) use publish::RoutedTargets;
 pub(crate) use publish::batch::{Batch, UNNAMED_SESSION};
 pub use publish::routing::RouteFilter;
@@ -46,9 +48,9 @@ pub(crate) use table::{Session, SessionTable};
 use crate::connections::Endpoints;
 use crate::model::Principal;
 use crate::queue::{Addressed, INTERNAL_BYTES, INTERNAL_MESSAGES, InternalQueue};
-use crate::runtime::MemoryLevel;
 use crate::runtime::counters::Counter;
 use crate::runtime::events::Actor;
+use crate::runtime::{Charge, Holder, MemoryAccount};
 use crate::services::Services;
 use crate::topology::VirtualHost;
 use fairlead_kernel::session::{Event, Transport};
@@ -56,17 +58,22 @@ use fairlead_kernel::settings::{ConsumerSettings, Limits, Overflow};
 use fairlead_kernel::{ConsumerId, Refusal, SessionId, Time};
 use std::sync::Arc;
 
+/// The most clients that are told at the same time why they are refused.
+const MAX_REFUSED: u64 = 64;
+
 /// Opens connections of all roles.
 #[derive(Clone)]
 pub(crate) struct Sessions {
     services: Arc<Services>,
     /// Serves no connection. It only creates the dispatchers of new ones.
     dispatcher: Arc<dyn Dispatcher>,
+    /// The number of clients that are being told why they are refused.
+    refused: MemoryAccount,
 }
 
 impl Sessions {
     pub(crate) fn new(services: Arc<Services>, dispatcher: Arc<dyn Dispatcher>) -> Sessions {
-        Sessions { services, dispatcher }
+        Sessions { services, dispatcher, refused: MemoryAccount::default() }
     }
 
     pub(crate) fn services(&self) -> &Arc<Services> {
@@ -86,15 +93,35 @@ impl Sessions {
         now: Time,
     ) -> Result<Connection, Refusal> {
         let services = &self.services;
-        let opened = services.runtime().check_memory(MemoryLevel::Exhausted).and_then(|()| {
-            services.connections().open(endpoints, transport, now, services.settings().connections)
-        });
+        let opened =
+            services.runtime().check_memory(Holder::Connections, permits::CONNECTION_BYTES).and_then(|()| {
+                services.connections().open(endpoints, transport, now, services.settings().connections)
+            });
         let entry = opened.inspect_err(|_| services.counters().add(Counter::ConnectionsRefused, 1))?;
         services.counters().add(Counter::ConnectionsOpened, 1);
         if let Some(reason) = services.runtime().pressure().reason() {
             entry.outbox.send_first(Event::Blocked { reason });
         }
         Ok(self.open(Caller::new(services, entry, Role::Client)))
+    }
+
+    /// See [`Broker::connect_to_refuse`](crate::Broker::connect_to_refuse).
+    pub(crate) fn connect_to_refuse(
+        &self,
+        endpoints: Endpoints,
+        transport: Transport,
+        refusal: Refusal,
+    ) -> Option<Connection> {
+        if !matches!(refusal, Refusal::TooMany { .. }) || self.refused.bytes() >= MAX_REFUSED {
+            return None;
+        }
+        let entry =
+            self.services.connections().unlisted_over(endpoints, transport, self.services.clock().now());
+        let (mut connection, mut place) =
+            (self.open(Caller::new(&self.services, entry, Role::Client)), Charge::default());
+        place.set_exactly(&self.refused, 1);
+        connection.refused = Some(Box::new((refusal, place)));
+        Some(connection)
     }
 
     /// Opens a connection for one HTTP request. It has the user's limits, and the rights of `principal` or

@@ -172,6 +172,11 @@ impl Connection {
         if let Request::CloseSession { end, .. } = &mut request {
             *end = self.caller.effective_end(*end);
         }
+        if matches!(request, Request::Subscribe { .. } | Request::SubscribeReplies { .. })
+            && let Err(refusal) = self.permit_consumer()
+        {
+            return Some(Event::Reply { session, result: Err(refusal) });
+        }
         if let Request::CheckSubscribe { queue, alias: Some(alias), .. } = &request {
             self.caller.authorization.choose_alias(queue, alias);
         }
@@ -220,7 +225,10 @@ impl Connection {
         let done = || Event::Reply { session, result: Ok(Reply::Done) };
         match request {
             Request::ReleaseName { .. } => {}
-            Request::OpenTransaction => self.sessions.open(session).is_channel = false,
+            Request::OpenTransaction => {
+                self.sessions.open(session).is_channel = false;
+                self.update_permits();
+            }
             Request::OpenSession => {
                 self.sessions.open(session);
                 self.count_sessions(now);
@@ -400,6 +408,7 @@ impl Connection {
     }
 
     fn count_sessions(&mut self, now: Time) {
+        self.update_permits();
         if let Err(reason) = self.quota.count_sessions(self.sessions.channels() as u64) {
             self.revoke_access(reason, now);
         }

@@ -26,6 +26,10 @@ pub(crate) enum Role {
 }
 
 impl Role {
+    pub(crate) fn is_client(&self) -> bool {
+        matches!(self, Role::Client)
+    }
+
     pub(crate) fn is_unlisted(&self) -> bool {
         matches!(self, Role::Unlisted)
     }

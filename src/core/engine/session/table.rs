@@ -136,6 +136,10 @@ impl SessionTable {
         std::mem::take(&mut self.0)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
     pub(super) fn channels(&self) -> usize {
         // Transaction sessions are numbered above the channels.
         self.0.partition_point(|session| session.is_channel)

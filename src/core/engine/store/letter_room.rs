@@ -1,7 +1,7 @@
 //! The disk space that dead letters may use.
 //!
-//! No alarm blocks them, so they wait by themselves when only the journal's reserve is left. A due retry that begins in
-//! the journal's room may extend into the reserve, because its consumer can then free space.
+//! No alarm blocks them, so they wait by themselves when only the journal's reserve is left. A letter that a consumer
+//! awaits may use the rest of the room, and extend into the reserve, because that consumer can then free space.
 
 use fairlead_journal::{Claim, Journal, Reach, Space};
 
@@ -15,10 +15,10 @@ impl<'a> LetterRoom<'a> {
     }
 
     /// Adds the bytes of a dead letter to a claim. Returns false if the letter has to wait.
-    pub(crate) fn admits(&self, claim: &mut Claim, bytes: u64, is_due_retry: impl FnOnce() -> bool) -> bool {
+    pub(crate) fn admits(&self, claim: &mut Claim, bytes: u64, is_awaited: impl FnOnce() -> bool) -> bool {
         let in_reserve = self.journal.options().keep_free / 2;
         if self.journal.space() == Space::Full || (bytes > 0 && self.journal.room() < bytes + in_reserve) {
-            is_due_retry() && (bytes == 0 || claim.add(bytes, Reach::Overhang))
+            is_awaited() && (bytes == 0 || claim.add(bytes, Reach::Overhang))
         } else {
             bytes == 0 || claim.add(bytes, Reach::Room)
         }

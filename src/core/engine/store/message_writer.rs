@@ -2,7 +2,7 @@
 //! already written is referred to.
 
 use super::records::message::{self, BodyAt, WHOLE_BODY};
-use super::shared_bodies::{self, SHARE_FROM};
+use super::shared_bodies::{self, KeptBody, SHARE_FROM};
 use super::{SPILLED, Store, kind};
 use bytes::Bytes;
 use fairlead_journal::{Kind, Part, StreamId};
@@ -10,10 +10,11 @@ use fairlead_kernel::Sequence;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Body;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 /// Its methods return the position of the message, or 0 if the journal takes no more records.
 pub(super) struct MessageWriter<'a> {
-    pub(super) store: &'a Store,
+    pub(super) store: &'a Arc<Store>,
     pub(super) stream: StreamId,
     pub(super) buffer: &'a mut Vec<u8>,
     /// Gets the positions of bodies that are stored apart, by the position of their message.
@@ -45,7 +46,7 @@ impl MessageWriter<'_> {
         match spilled {
             _ if position == 0 => {}
             Some(bodies) => bodies.lock().insert(message, at),
-            None => shared_bodies::remember(message, at),
+            None => shared_bodies::remember(message, at, || Some(KeptBody::new(self.store, at))),
         }
         position
     }

@@ -16,7 +16,7 @@ use crate::runtime::Memory;
 use crate::store::records::entries::Page;
 use fairlead_journal::{Kind, Position, StreamId};
 use fairlead_kernel::command::{Activation, Apply, Attempt, Command, CommandLog, NewEntry, SequenceRange};
-use fairlead_kernel::queue::{Activity, PagePlace, Queue, ReleasedPages, SavedEntry};
+use fairlead_kernel::queue::{Activity, PagePlace, Queue, ReleasedPages, RunRule, SavedEntry};
 use fairlead_kernel::{QueueId, Sequence};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -52,6 +52,7 @@ pub(crate) struct QueueLog {
     pub(super) journaled: JournaledRecords,
     /// Takes the commands of a replicated queue while this node leads its group.
     open_entry: Option<Arc<OpenEntry>>,
+    run_rule: RunRule,
 }
 
 /// A queue's records in the journal, as far as its entries do not name them.
@@ -143,8 +144,9 @@ impl Log {
 
     /// Prepare the queue for a step: set how much memory its messages may take.
     #[inline]
-    pub(crate) fn before_step(&self, queue: &mut Queue, memory: &Memory) {
-        if matches!(self, Log::Journal(_) | Log::Transient(Some(_))) {
+    pub(crate) fn before_step(&mut self, queue: &mut Queue, memory: &Memory) {
+        if let Some(log) = self.journal_mut() {
+            log.run_rule = memory.run_rule();
             queue.set_memory_budget(memory.queue_budget());
         }
     }
@@ -180,21 +182,31 @@ impl Log {
     /// Writes about `max_bytes` of the queue's transient messages to the journal, and frees their memory. Returns
     /// whether more are left.
     pub(crate) fn spill(&mut self, store: &Arc<Store>, queue: &mut Queue, max_bytes: usize) -> bool {
-        if let Log::Transient(log @ None) = self {
-            let spilling = QueueLog::new(Arc::clone(store), queue, JournaledRecords::default());
-            *log = Some(Box::new(QueueLog { stream: SPILLED, ..spilling }));
-        }
-        let Some(log) = self.journal_mut().filter(|_| group_of(queue.id()).is_none()) else { return false };
+        let Some(log) = self.for_spilling(store, queue) else { return false };
         let mut has_failed = false;
         let has_more = queue.paging().spill(max_bytes, |sequence, entry| {
-            let fits = entry.message.content_bytes() as u64 <= store.room();
-            let position = if fits { log.writer(SPILLED).entry(sequence, 0, entry) } else { 0 };
-            log.journaled.messages += u64::from(position != 0);
+            let position = log.spill(sequence, entry);
             has_failed |= position == 0;
             position
         });
         log.buffer = Vec::new();
         has_more && !has_failed
+    }
+
+    /// The same for all its delayed messages.
+    #[cold]
+    pub(crate) fn spill_delayed(&mut self, store: &Arc<Store>, queue: &mut Queue) {
+        if let Some(log) = self.for_spilling(store, queue) {
+            queue.paging().spill_delayed(|sequence, entry| log.spill(sequence, entry));
+        }
+    }
+
+    fn for_spilling(&mut self, store: &Arc<Store>, queue: &Queue) -> Option<&mut QueueLog> {
+        if let Log::Transient(log @ None) = self {
+            let spilling = QueueLog::new(Arc::clone(store), queue, JournaledRecords::default());
+            *log = Some(Box::new(QueueLog { stream: SPILLED, ..spilling }));
+        }
+        self.journal_mut().filter(|_| group_of(queue.id()).is_none())
     }
 
     /// Whether such a message is written to the journal when it is enqueued.
@@ -336,6 +348,7 @@ impl QueueLog {
             open_entries: HashMap::new(),
             journaled,
             open_entry: None,
+            run_rule: RunRule { budget: usize::MAX, is_short: false },
         }
     }
 
@@ -433,6 +446,14 @@ impl QueueLog {
         }
     }
 
+    /// Writes a transient message. Returns its position, or 0 if the disk has no room.
+    fn spill(&mut self, sequence: Sequence, entry: &NewEntry<'_>) -> u64 {
+        let fits = entry.message.content_bytes() as u64 <= self.store.room();
+        let position = if fits { self.writer(SPILLED).entry(sequence, 0, entry) } else { 0 };
+        self.journaled.messages += u64::from(position != 0);
+        position
+    }
+
     #[inline]
     fn writer(&mut self, stream: StreamId) -> MessageWriter<'_> {
         MessageWriter {
@@ -475,12 +496,10 @@ impl QueueLog {
     /// Writes some of the queue's delayed entries to disk as a run of pages. Returns whether it has.
     #[cold]
     fn make_run(&mut self, queue: &mut Queue) -> bool {
-        let Some(pages) = queue.run_to_make() else { return false };
+        let Some(pages) = queue.run_to_make(self.run_rule) else { return false };
         let places =
             pages.iter().map(|entries| self.store.append_page(self.stream, entries, &self.journaled.parts));
-        let Some(places) = places.map(|place| place.map(|it| (it.page, it.stored))).collect() else {
-            return false;
-        };
+        let Some(places) = places.collect() else { return false };
         self.journaled.changed = true;
         queue.contents_mut().run_made(&pages, places);
         self.store.note_run(pages.iter().map(Vec::len).sum());

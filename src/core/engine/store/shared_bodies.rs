@@ -1,6 +1,8 @@
 //! Positions of bodies that this thread has recorded, so that other queues of the same message can refer to
 //! them.
 
+use super::Store;
+use fairlead_journal::Position;
 use fairlead_kernel::message::Message;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -31,7 +33,28 @@ impl RecordedBodies {
     }
 }
 
+/// Keeps the records of a body live. Its first queue may drop the message at once, and each further queue would then
+/// write the body again, beyond the room that was claimed for it.
+pub(super) struct KeptBody(Arc<Store>, Box<[u64]>);
+
+impl KeptBody {
+    /// The queue that has just written the records must not have released them yet.
+    pub(super) fn new(store: &Arc<Store>, at: &[u64]) -> KeptBody {
+        KeptBody(
+            Arc::clone(store),
+            at.iter().copied().filter(|it| store.journal.share(Position(*it))).collect(),
+        )
+    }
+}
+
+impl Drop for KeptBody {
+    fn drop(&mut self) {
+        self.1.iter().for_each(|position| _ = self.0.journal.unshare(Position(*position)));
+    }
+}
+
 thread_local! {
+    static KEPT: RefCell<Vec<KeptBody>> = const { RefCell::new(Vec::new()) };
     static WANTED: Cell<bool> = const { Cell::new(false) };
     static RECORDED: RefCell<RecordedBodies> = RefCell::default();
 }
@@ -52,6 +75,7 @@ impl Drop for RememberingGuard {
             RECORDED.with_borrow_mut(|recorded| {
                 if !recorded.0.is_empty() {
                     *recorded = RecordedBodies::default();
+                    drop(KEPT.take());
                 }
             });
         }
@@ -65,8 +89,9 @@ pub(crate) fn with_shared_bodies<R>(f: impl FnOnce() -> R) -> R {
 }
 
 /// Remember that the message's body is at these positions.
-pub(super) fn remember(message: &Arc<Message>, at: &[u64]) {
+pub(super) fn remember(message: &Arc<Message>, at: &[u64], keep: impl FnOnce() -> Option<KeptBody>) {
     if WANTED.get() {
+        KEPT.with_borrow_mut(|kept| kept.extend(keep()));
         RECORDED.with_borrow_mut(|all| all.insert(message, at));
     }
 }
@@ -86,11 +111,11 @@ mod tests {
     fn a_body_is_known_until_the_end_and_no_message_is_held() {
         let message = MessageView::EMPTY.to_shared();
         with_shared_bodies(|| {
-            remember(&message, &[7]);
+            remember(&message, &[7], || None);
             for _ in 0..10_000 {
                 let other = MessageView::EMPTY.to_shared();
                 assert_eq!(find(&other), None);
-                remember(&other, &[8]);
+                remember(&other, &[8], || None);
                 assert_eq!(Arc::strong_count(&other), 1);
             }
             assert_eq!(find(&message).as_deref(), Some(&[7][..]));
@@ -105,7 +130,7 @@ mod tests {
         let message = MessageView::EMPTY.to_shared();
         let panicked = catch_unwind(|| with_shared_bodies(|| panic!("as a fault would")));
         assert!(panicked.is_err());
-        remember(&message, &[7]);
+        remember(&message, &[7], || None);
         assert_eq!(find(&message), None);
     }
 }

@@ -5,6 +5,7 @@
 //! durable and wakes their connections. While the write backlog is too large, the broker does not read from
 //! connections that have records in it.
 
+use crate::runtime::PausedReaders;
 use crate::runtime::outbox::Outbox;
 use crate::store::Store;
 use fairlead_cluster_api::replication::OnDisk;
@@ -12,7 +13,6 @@ use fairlead_journal::Position;
 use fairlead_kernel::ConnectionId;
 use fairlead_kernel::session::Event;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -28,7 +28,7 @@ pub(crate) struct DurabilityWaits {
     /// The outboxes that hold events. Rank: leaf.
     connections: Mutex<Vec<Arc<Outbox>>>,
     /// The wakers of connections that are not read until more is on disk. Rank: leaf.
-    paused: Mutex<BTreeMap<ConnectionId, Waker>>,
+    paused: Mutex<PausedReaders>,
     /// Callers without a connection, such as management. Rank: leaf.
     callers: Mutex<Vec<(Position, oneshot::Sender<()>)>>,
     /// The writes of replicas. The lock is held during the calls, which keeps their order. Leaves may be locked under it.
@@ -59,12 +59,12 @@ impl DurabilityWaits {
 
     /// Wake the connection's task when more records are on disk.
     pub(super) fn pause_reader(&self, connection: ConnectionId, waker: &Waker) {
-        self.paused.lock().insert(connection, waker.clone());
+        self.paused.lock().add(connection, waker);
     }
 
     /// Do not wake the connection's task any more.
     pub(super) fn forget_paused(&self, connection: ConnectionId) {
-        self.paused.lock().remove(&connection);
+        self.paused.lock().remove(connection);
     }
 
     /// The number of connections that are not read.
@@ -84,7 +84,7 @@ impl DurabilityWaits {
             let _ = teller.send(());
         }
         let paused = std::mem::take(&mut *self.paused.lock());
-        paused.into_values().for_each(Waker::wake);
+        paused.wake_all();
     }
 
     fn send_events(&self, durable: Position) {

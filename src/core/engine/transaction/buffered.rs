@@ -1,10 +1,10 @@
 //! The publishes of open transactions, and their share of the memory budget.
 //!
-//! Transactions cannot wait for memory, because each might wait for the others. When the share is used up, the one that
+//! Transactions cannot wait for memory, because each might wait for the others. When no memory is left, the one that
 //! asks for more is refused, and stops counting in the same moment. So at least one of them can commit.
 
 use super::WaitingPublish;
-use crate::runtime::{Holder, OVERHEAD, Runtime};
+use crate::runtime::{Charge, Holder, MemoryAccount, OVERHEAD, Runtime};
 use fairlead_kernel::Refusal;
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::Publish;
@@ -22,6 +22,8 @@ pub(crate) struct BufferedPublishes {
     memory: u64,
     /// Whether the budget has refused a publish, and no longer counts this transaction.
     is_refused: bool,
+    /// The same memory in the account of the connection.
+    of_owner: Charge,
 }
 
 impl BufferedPublishes {
@@ -29,13 +31,18 @@ impl BufferedPublishes {
         &self.publishes
     }
 
-    /// Adds a publish, unless that exceeds the size limit of a transaction or the share of all transactions.
-    pub(crate) fn push(&mut self, runtime: &Runtime, publish: &Publish<'_>) -> Result<(), Refusal> {
+    /// Adds a publish, unless that exceeds the size limit of a transaction or the memory that is left for all of them.
+    pub(crate) fn push(
+        &mut self,
+        runtime: &Runtime,
+        owner: &MemoryAccount,
+        publish: &Publish<'_>,
+    ) -> Result<(), Refusal> {
         let (bytes, settings) = (buffered_size(publish), runtime.settings());
         if self.bytes + bytes > settings.transaction_bytes {
             return Err(Refusal::TooMany { bound: Bound::Transaction, limit: settings.transaction_bytes });
         }
-        let (memory, limit) = (memory_for(bytes), settings.transaction_memory);
+        let (memory, limit) = (memory_for(bytes), runtime.transaction_memory());
         if !self.is_refused {
             let admit = |all: u64| Some(if all + memory > limit { all - self.memory } else { all + memory });
             let before = runtime.memory().admitted_transactions().try_update(
@@ -49,6 +56,7 @@ impl BufferedPublishes {
             return Err(Refusal::TooMany { bound: Bound::TransactionMemory, limit });
         }
         (self.bytes, self.memory) = (self.bytes + bytes, self.memory + memory);
+        self.of_owner.set(owner, self.memory);
         self.publishes.push(WaitingPublish::from_publish(publish));
         runtime.holder_changed(Holder::Transactions, memory.cast_signed());
         Ok(())

@@ -20,6 +20,8 @@ pub struct Allowance {
     pub large_bytes: u64,
     /// The most bytes of one large message.
     pub largest: u64,
+    /// The most bytes of one message that is read or copied. Nothing extends this, because no more memory exists.
+    pub largest_read: u64,
     /// Whether messages are delivered and read at all.
     pub is_open: bool,
     /// The queue delivers nothing while it has this many unsettled deliveries.
@@ -34,7 +36,7 @@ pub struct Allowance {
     pub adds_ids: bool,
     /// Whether the step may propose a change of what a stream's size limit counts.
     pub changes_size_rule: bool,
-    /// Set by the queue if `large_bytes`, `largest`, `is_open` or `sends_letters` has held a message back.
+    /// Set by the queue if `large_bytes`, `largest`, `largest_read`, `is_open` or `sends_letters` has held a message back.
     pub lacks_bytes: bool,
     /// Set by the queue if `max_unsettled` or `loads_index` has held something back.
     pub lacks_entries: bool,
@@ -46,6 +48,7 @@ impl Default for Allowance {
             large_above: LARGE_MESSAGE,
             large_bytes: u64::MAX,
             largest: u64::MAX,
+            largest_read: u64::MAX,
             is_open: true,
             max_unsettled: u64::MAX,
             read_ahead: READ_AHEAD,
@@ -107,7 +110,9 @@ impl Allowance {
 
     /// Whether a message of this size may be read or become a dead letter. If so, it is counted.
     pub(crate) fn reserve(&mut self, size: u32) -> bool {
-        let is_admitted = self.admits_any() && self.admits(size);
+        let fits = u64::from(size) <= self.largest_read;
+        self.lacks_bytes |= !fits;
+        let is_admitted = fits && self.admits_any() && self.admits(size);
         if is_admitted {
             self.spend(size);
         }

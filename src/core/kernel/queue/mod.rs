@@ -74,9 +74,11 @@ pub use discipline::Discipline;
 pub use discipline::fair::{FairKey, FairKeys};
 pub use entries::contents::Contents;
 pub use entries::lookup::cursor::{Ahead, Cursor, EntryState, Seen};
+pub use entries::pages::level_set::LevelSet;
 pub use entries::pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::saved::{SavedEntry, SavedMessage};
 pub use entries::schedule::runs::{PageDelay, StoredRun};
+pub use entries::schedule::spilling::RunRule;
 pub use entries::sizing::Sizing;
 pub use entries::volume::Volume;
 pub use features::delays::DelayEnd;
@@ -100,7 +102,6 @@ use crate::ids::{QueueId, Sequence, Time};
 use crate::message::HeadReaders;
 use crate::settings::{Limits, Order, QueueKind, QueueSettings};
 use consumers::Consumers;
-use discipline::mixes_levels;
 use entries::key_index::KeyIndex;
 use features::extensions::Extended;
 use gate::Gate;
@@ -162,7 +163,7 @@ impl Queue {
         let centred = levels > 1 && extensions.is_some_and(|extensions| extensions.centred_levels);
         let mut state = State::new(id, limits, Sizing::of(settings, readers).map(Box::new));
         state.contents.key_index = extensions.and_then(|extensions| KeyIndex::new(extensions, readers));
-        state.contents.mixes_levels = mixes_levels(settings);
+        state.contents.mixes_levels = levels > 1;
         Queue {
             settings: StepSettings {
                 name,

@@ -113,17 +113,8 @@ pub enum CloseReason {
     Operator(String),
     /// The client has lost something with another node of the cluster, and should connect again.
     NodeLost(String),
-    /// Messages that are still arriving take more than this many bytes in the whole broker, and this connection has
-    /// the largest share.
-    ArrivingMessages(u64),
+    /// The broker lacks memory. The text says what the connection holds, or has asked for.
+    Memory(String),
     /// The user may not go on, for this reason: a permission has gone, a token has ended, or a limit is reached.
     NotAllowed(String),
-}
-
-impl CloseReason {
-    /// The explanation of [`CloseReason::ArrivingMessages`] for clients and the log.
-    #[must_use]
-    pub fn arriving_text(most: u64) -> String {
-        format!("incomplete messages of all connections hold more than {most} bytes; publish again later")
-    }
 }

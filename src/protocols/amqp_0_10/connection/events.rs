@@ -105,8 +105,9 @@ impl Connection {
                 self.phase = Phase::Closed;
                 return;
             }
-            CloseReason::Operator(text) | CloseReason::NotAllowed(text) => text.clone(),
-            CloseReason::ArrivingMessages(most) => CloseReason::arriving_text(*most),
+            CloseReason::Operator(text) | CloseReason::NotAllowed(text) | CloseReason::Memory(text) => {
+                text.clone()
+            }
         };
         self.close(ProtocolError::connection(CloseCode::CONNECTION_FORCED, text), now);
     }

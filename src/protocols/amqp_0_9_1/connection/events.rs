@@ -152,9 +152,7 @@ impl Connection {
             CloseReason::Operator(text) | CloseReason::NodeLost(text) => {
                 Fault::new(ReplyCode::ConnectionForced, text.clone())
             }
-            CloseReason::ArrivingMessages(most) => {
-                Fault::new(ReplyCode::ResourceError, CloseReason::arriving_text(*most))
-            }
+            CloseReason::Memory(text) => Fault::new(ReplyCode::ResourceError, text.clone()),
             CloseReason::NotAllowed(text) => Fault::new(ReplyCode::NotAllowed, text.clone()),
         };
         let error = ProtocolError::new(fault, 0, 0);

@@ -427,6 +427,10 @@ impl Adapter for Connection {
         self.cx.incomplete_bytes
     }
 
+    fn links(&self) -> Option<usize> {
+        Some(self.sessions.by_channel.values().map(|session| session.links()).sum())
+    }
+
     fn unread_timeout(&self) -> Option<Duration> {
         Some(self.cx.config.unread_timeout).filter(|timeout| !timeout.is_zero())
     }

@@ -312,6 +312,10 @@ impl Session {
         Some(self.stop_links(vec![number], end, cx))
     }
 
+    pub(crate) fn links(&self) -> usize {
+        self.handles.len()
+    }
+
     /// Stops all these links before any returns its deliveries, which would otherwise go to the others.
     fn stop_links(&mut self, numbers: Vec<u32>, end: SessionEnd, cx: &mut Context) -> Procedure<Action> {
         numbers.iter().for_each(|number| self.incoming.remove(*number, cx));

@@ -46,6 +46,7 @@ pub(super) enum TurnEnd {
 impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Ends the connection after its last turn. The result is that of [`Pump::run`].
     pub(super) async fn finish(&mut self, end: io::Result<TurnEnd>) -> (io::Result<End>, bool) {
+        self.input.rest();
         self.driver.release_nacks(&mut self.engine, self.broker.clock().now());
         self.driver.adapter.begin_last_work(self.broker.clock().now());
         poll_fn(|context| self.poll_last_work(context)).await;
@@ -102,7 +103,6 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Writes what is left, and lets the peer close the socket first. If we closed it with unread bytes, the
     /// peer could lose our last ones.
     async fn linger(&mut self) -> io::Result<()> {
-        self.input.rest();
         self.broker.deletions_known().await;
         while self.output.pending() > 0 {
             let count = poll_fn(|context| self.stream.poll_write_output(context, &self.output)).await?;

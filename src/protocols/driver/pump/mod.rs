@@ -121,9 +121,10 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         engine: Connection,
         settings: PumpSettings,
     ) -> Self {
-        let now = broker.clock().now();
+        let (now, mut stream) = (broker.clock().now(), stream.into());
+        stream.bound_buffers(engine.socket_permit());
         Pump {
-            stream: stream.into(),
+            stream,
             broker,
             driver,
             engine,
@@ -236,7 +237,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         if moved || has_taken {
             return Poll::Ready(Ok(self.end_active_turn(has_taken, now)));
         }
-        self.input.rest();
+        self.keep_or_return_input(false);
         self.housekeeping(now);
         let has_room = self.has_room();
         let own = self.driver.sessions.poll_filled(context, has_room);
@@ -259,16 +260,18 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         self.last_moved = now;
         // A heartbeat leaves nothing to free or to describe, which would wake an idle connection three more times.
         self.rested &= !has_taken && self.driver.was_only_heartbeat(self.turn_bytes);
-        if self.turn_bytes > SMALL_TURN {
-            // Thousands of connections may be between two turns at once.
-            if self.engine.read_limit().is_some() {
-                self.input.rest();
-            }
-            return Turn::Moved;
+        let is_busy = self.turn_bytes > SMALL_TURN;
+        self.keep_or_return_input(is_busy);
+        if is_busy { Turn::Moved } else { Turn::MovedLittle }
+    }
+
+    /// Thousands of connections may be between two turns at once, so most of them share the few spare buffers of a thread.
+    #[inline]
+    fn keep_or_return_input(&mut self, is_busy: bool) {
+        let bytes = self.input.worth_keeping(is_busy);
+        if !self.engine.may_keep_read_buffer(bytes) || bytes == 0 {
+            self.input.rest();
         }
-        // Many connections that move little share the few spare buffers of a thread.
-        self.input.rest();
-        Turn::MovedLittle
     }
 
     /// Whether to busy-poll instead of sleeping.
@@ -281,10 +284,12 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// much of what the peer sent waits for the disk. Publishes that are discarded need no room.
     #[inline]
     fn is_input_held(&mut self, context: &mut Context<'_>, is_discarding: bool, now: Time) -> bool {
-        if !self.driver.adapter.wants_input() {
+        let (wants_input, is_held) = (self.driver.adapter.wants_input(), self.driver.is_input_held());
+        let has_input = || !wants_input || is_held || self.stream.poll_read_ready(context).is_ready();
+        if self.engine.is_client_silent(has_input, now) || !wants_input {
             return true;
         }
-        let is_held = self.driver.is_input_held()
+        let is_held = is_held
             || (!is_discarding
                 && (self.engine.poll_caught_up(context).is_pending()
                     || self.driver.sessions.poll_caught_up(context).is_pending()));
@@ -336,6 +341,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         self.lost_at = self.lost_at.map(|_| now.after(LAST_INPUT));
         self.poller.read(now);
         self.turn_bytes += count;
+        self.stream.note_read(count);
         self.engine.note_input(count as u64);
         if !self.driver.adapter.is_authenticated() {
             match self.unknown_allowance.checked_sub(count) {
@@ -476,6 +482,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         if !self.rested && now.since(self.last_moved) >= IDLE_AFTER {
             self.rested = true;
             self.engine.rest();
+            self.stream.rest(self.output.pending() > 0);
             self.driver.sessions.release_idle_memory();
             self.output.advance(0, 0);
             self.describe_at = Some(now.after(IDLE_AFTER / 20));

@@ -1,10 +1,14 @@
 //! The byte stream of a client connection.
 //!
+//! - `buffers`: bounds the kernel's buffers.
 //! - `websocket`: carries the bytes in WebSocket frames. `decoder`: reads these frames.
 
+mod buffers;
 mod decoder;
 mod websocket;
 
+use buffers::Buffers;
+use fairlead_engine::SocketPermit;
 use fairlead_kernel::output::Output;
 use fairlead_tls::Stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -33,7 +37,7 @@ pub trait Pipe: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
 
 /// A stream that carries a protocol: TCP or TLS, either directly or in a WebSocket, or a [`Pipe`].
 #[derive(Debug)]
-pub struct Socket(Kind);
+pub struct Socket(Kind, Option<Buffers>);
 
 #[derive(Debug)]
 enum Kind {
@@ -44,13 +48,13 @@ enum Kind {
 
 impl From<Stream> for Socket {
     fn from(stream: Stream) -> Socket {
-        Socket(Kind::Direct(stream))
+        Socket(Kind::Direct(stream), None)
     }
 }
 
 impl From<Box<dyn Pipe>> for Socket {
     fn from(pipe: Box<dyn Pipe>) -> Socket {
-        Socket(Kind::Pipe(pipe))
+        Socket(Kind::Pipe(pipe), None)
     }
 }
 
@@ -64,7 +68,39 @@ impl Socket {
     /// Wraps a stream whose WebSocket handshake is complete.
     #[must_use]
     pub fn websocket(stream: Stream, framing: Framing) -> Socket {
-        Socket(Kind::WebSocket(stream, Box::new(WebSocket::new(framing))))
+        Socket(Kind::WebSocket(stream, Box::new(WebSocket::new(framing))), None)
+    }
+
+    /// Keeps the kernel's buffers within a permit from now on.
+    pub(crate) fn bound_buffers(&mut self, permit: SocketPermit) {
+        if let Kind::Direct(stream) | Kind::WebSocket(stream, _) = &self.0 {
+            self.1 = Some(Buffers::new(stream.socket(), permit));
+        }
+    }
+
+    #[inline]
+    fn buffers(&mut self) -> Option<(&mut Buffers, &TcpStream)> {
+        match self {
+            Socket(Kind::Direct(stream) | Kind::WebSocket(stream, _), Some(buffers)) => {
+                Some((buffers, stream.socket()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Lets the receive buffer grow after these bytes were read.
+    #[inline]
+    pub(crate) fn note_read(&mut self, bytes: usize) {
+        if let Some((buffers, socket)) = self.buffers() {
+            buffers.note_read(socket, bytes);
+        }
+    }
+
+    /// See [`Buffers::rest`].
+    pub(crate) fn rest(&mut self, has_output: bool) {
+        if let Some((buffers, socket)) = self.buffers() {
+            buffers.rest(socket, has_output);
+        }
     }
 
     /// The TCP socket, if it is used without TLS or WebSocket framing.
@@ -127,13 +163,39 @@ impl Socket {
         context: &mut Context<'_>,
         output: &Output,
     ) -> Poll<io::Result<usize>> {
+        let room = match self.buffers() {
+            Some((buffers, socket)) => ready!(buffers.poll_room(socket, context))?,
+            None => usize::MAX,
+        };
+        let written = ready!(self.poll_write_within(context, output, room))?;
+        if let Some((buffers, socket)) = self.buffers() {
+            buffers.note_written(socket, written);
+        }
+        Poll::Ready(Ok(written))
+    }
+
+    #[inline]
+    fn poll_write_within(
+        &mut self,
+        context: &mut Context<'_>,
+        output: &Output,
+        mut room: usize,
+    ) -> Poll<io::Result<usize>> {
         if let Kind::WebSocket(stream, websocket) = &mut self.0
             && let Framing::Frames(frame_length) = websocket.framing()
         {
             return websocket.poll_write_frames(stream, context, output, frame_length);
         }
         let mut slices = [IoSlice::new(&[]); SLICES];
-        let filled = output.slices(&mut slices);
+        let mut filled = 0;
+        if output.pending() <= room {
+            filled = output.slices(&mut slices);
+        } else {
+            for (slice, piece) in slices.iter_mut().zip(output.pieces()) {
+                *slice = IoSlice::new(&piece[..piece.len().min(room)]);
+                (room, filled) = (room - slice.len(), filled + 1);
+            }
+        }
         Pin::new(self).poll_write_vectored(context, &slices[..filled])
     }
 

@@ -74,7 +74,7 @@ impl Connection {
             CloseReason::Operator(_) => reason::ADMINISTRATIVE_ACTION,
             CloseReason::NodeLost(_) => reason::SERVER_BUSY,
             CloseReason::NotAllowed(_) => reason::NOT_AUTHORIZED,
-            CloseReason::ArrivingMessages(_) => reason::QUOTA_EXCEEDED,
+            CloseReason::Memory(_) => reason::QUOTA_EXCEEDED,
         };
         if matches!(cause, CloseReason::NodeLost(_)) && self.state.ledger.is_some() {
             // Another connection may have the session by now. If not, its queues expire.

@@ -105,14 +105,6 @@ impl Client {
             .is_some_and(|it| it.has_published || !it.consumers.is_empty())
     }
 
-    pub fn has_unsent_bytes(&self) -> bool {
-        self.session.as_ref().is_some_and(Session::has_unsent_bytes)
-    }
-
-    pub fn is_opening_channels(&self) -> bool {
-        matches!(self.session.as_ref().and_then(Session::request), Some(Task::OpenChannels(_)))
-    }
-
     /// The answer to its last [`Task::Count`].
     pub fn count(&self) -> Option<u32> {
         self.session.as_ref()?.count

@@ -81,16 +81,11 @@ impl Session {
         }
     }
 
-    pub fn request(&self) -> Option<&Task> {
-        self.request.as_ref().map(|request| &request.task)
-    }
-
     pub fn is_waiting(&self) -> bool {
-        self.request.is_some() || self.unconfirmed > 0 || !self.jobs.is_empty() || self.has_unsent_bytes()
-    }
-
-    pub fn has_unsent_bytes(&self) -> bool {
-        !self.socket.output.is_empty()
+        self.request.is_some()
+            || self.unconfirmed > 0
+            || !self.jobs.is_empty()
+            || !self.socket.output.is_empty()
     }
 
     pub fn has_ended(&self) -> bool {

@@ -109,11 +109,6 @@ impl Model {
         1 + self.chain(entry.queue).map(|it| self.queues[it].queue.copies).sum::<u64>()
     }
 
-    /// Whether several queues store a message.
-    pub fn is_shared(&self, message: &Message) -> bool {
-        message.entries.iter().map(|it| self.copies(it)).sum::<u64>() > 1
-    }
-
     /// The exchange and the routing key of an address.
     pub fn route<'a>(&'a self, address: &'a Address) -> (&'static str, &'a str) {
         match address {

@@ -6,9 +6,7 @@ use super::{consumers, retained};
 use crate::actions::{COPY, escape};
 use crate::client::{Client, Task};
 use crate::model::{Consumer, Status};
-use crate::plan::{
-    Action, DELAYED_EXCHANGE, MIB, Order, Profile, Publishing, Queue, Role, Settling, Start, User,
-};
+use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Publishing, Queue, Role, Settling, Start, User};
 use crate::report::{Checked, record, violation};
 use crate::world::World;
 use serde_json::Value;
@@ -202,12 +200,6 @@ fn purge_delayed_exchange(world: &mut World) -> Checked {
 
 fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'static str {
     let has = |code| truth::has(findings, code);
-    let has_expired_messages = |queue: usize| {
-        let (model, state) = (&world.model, &world.model.queues[queue]);
-        let mut waiting = model.entries(model.source(queue)).filter(|(.., entry)| !entry.is_consumed());
-        state.has("x-dead-letter-exchange")
-            && waiting.any(|(_, it, _)| it.time_to_live.is_some() || state.has("x-message-ttl"))
-    };
     let repeats_publish = world.model.messages.iter().any(|message| {
         message.status == Status::Unknown
             && world.model.connections[message.connection].profile.session.is_some()
@@ -219,8 +211,6 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
                 .find(is_listed)
                 .is_some_and(|it| it["messages_unacknowledged"].as_u64() > Some(0))
     });
-    let is_scheduled = |number: &usize| world.model.messages[*number].delay > SHORT_DELAY;
-    let has_dead_letters = queues.iter().any(|queue| queue["messages_dlx"].as_u64() > Some(0));
     let is_shut_out = |session: usize| {
         world
             .model
@@ -229,24 +219,10 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
             .rfind(|it| it.profile.session == Some(session))
             .is_some_and(|it| !it.has_opened)
     };
-    if has("memory_alarm") && world.has_open_transaction() {
-        "progress: an open transaction keeps the memory alarm on"
-    } else if has("disk_alarm") && has_dead_letters {
-        "progress: dead letters wait for the disk space that they occupy"
-    } else if has("disk_alarm") && (0..world.model.queues.len()).any(has_expired_messages) {
-        "progress: expired messages that wait for disk space stop the consumers"
-    } else if (has("memory_alarm") || has("disk_alarm")) && repeats_publish {
+    if (has("memory_alarm") || has("disk_alarm")) && repeats_publish {
         "progress: an alarm blocks the acknowledgements of an MQTT session that repeats a publish"
     } else if (has("memory_alarm") || has("disk_alarm")) && (0..world.model.queues.len()).any(is_shut_out) {
         "progress: an alarm keeps the client of an MQTT session from connecting"
-    } else if has("memory_alarm") && has_dead_letters {
-        "progress: dead letters wait for the memory that they occupy"
-    } else if has("memory_alarm") && world.model.commits.iter().flatten().any(is_scheduled) {
-        "progress: a committed transaction of delayed messages keeps the memory alarm on"
-    } else if has("memory_alarm")
-        && world.model.connections.iter().any(|it| it.leaked_channels > 0 && !it.has_ended)
-    {
-        "progress: leaked channels keep the consumers out during a memory alarm"
     } else if has("memory_alarm") {
         "progress: a memory alarm does not end"
     } else if has("disk_alarm") && has("queue_down") && world.has_lost_replicas {
@@ -255,10 +231,6 @@ fn describe_stop(world: &World, findings: &[Finding], queues: &[Value]) -> &'sta
         "progress: a disk alarm does not end"
     } else if findings.iter().any(Finding::is_critical) {
         "truth: a healthy broker has a critical finding"
-    } else if has_dead_letters
-        && world.model.messages.iter().any(|it| it.size >= world.plan.memory_mib * MIB / 16)
-    {
-        "progress: a large dead letter waits although its target has room"
     } else {
         "progress: a healthy broker does not serve its clients"
     }

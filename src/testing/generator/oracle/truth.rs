@@ -200,13 +200,7 @@ fn check_stops_are_explained(world: &mut World) -> Checked {
         && !findings.iter().any(Finding::is_critical)
         && world.quiet_for() > LASTING / 2
     {
-        let cause = match world.fault {
-            Some((_, Fault::WrongMtu)) => " after a wrong MTU",
-            _ if world.clients.iter().filter(|it| it.is_stalled && it.has_unsent_bytes()).count() > 1 => {
-                " behind stalled publishers"
-            }
-            _ => "",
-        };
+        let cause = if let Some((_, Fault::WrongMtu)) = world.fault { " after a wrong MTU" } else { "" };
         let detail = format_args!("connection {:?}, {findings:?}", client.connection());
         record(format!("truth: a lasting stop{cause} has no critical finding"), detail);
     }

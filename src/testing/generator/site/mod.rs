@@ -62,7 +62,6 @@ pub trait Site {
     fn blocked_since(&self, _node: usize) -> Option<u64> {
         None
     }
-    fn is_disk_full(&self, node: usize) -> bool;
 }
 
 impl Target {

@@ -141,10 +141,6 @@ impl Site for Real {
             .or_else(|error| violation("a disk cannot be replaced", error))
     }
 
-    fn is_disk_full(&self, _: usize) -> bool {
-        false
-    }
-
     /// The kernel has no peak of the anonymous memory, so this is its current size.
     fn peak_memory(&self, node: usize) -> u64 {
         let read = || {

@@ -104,10 +104,6 @@ impl Site for Simulated {
         self.nodes[node].blocked_since()
     }
 
-    fn is_disk_full(&self, node: usize) -> bool {
-        self.nodes[node].is_disk_full()
-    }
-
     fn memory_holders(&self, node: usize) -> Vec<(&'static str, u64)> {
         self.nodes[node].memory_holders()
     }

@@ -16,13 +16,14 @@ use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::Record;
 use crate::model::{Place, group_of};
 use crate::queue::{BatchScratch, Scratch};
+use crate::runtime::budget;
 use crate::runtime::counters::Counter;
 use crate::session::{Batch, FoundQueues, Role, RoutedTargets, SessionTable, count_message, find_queues};
 use crate::store::recorded_so_far;
 use crate::topology::VirtualHost;
 use fairlead_cluster_api::LinkEnd;
 use fairlead_kernel::queue::DiscardReason;
-use fairlead_kernel::refusal::Unavailable;
+use fairlead_kernel::refusal::{Bound, Unavailable};
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::{QueueId, Refusal, Time};
 use parking_lot::Mutex;
@@ -118,6 +119,30 @@ impl Publishing {
         }
     }
 
+    /// Refuses the publishes that are too large for their replicated queues, and returns them.
+    fn refuse_oversized(&self, batch: &mut Batch<'_, '_>, lists: &mut BatchScratch) -> Vec<u32> {
+        let limit = batch.caller.services().runtime().memory().share(budget::COPIES_FOR_GROUPS);
+        let (publishes, mut oversized) = (batch.publishes, Vec::new());
+        let may_be_too_large =
+            |length| length > MAX_ENTRY_BODIES || (length * lists.groups.len()) as u64 > limit;
+        for (index, publish) in (0..).zip(publishes).filter(|(_, it)| may_be_too_large(it.message.body.len()))
+        {
+            let (length, groups) = (publish.message.body.len(), groups_of(index, lists));
+            if groups > 0 && length > MAX_ENTRY_BODIES {
+                self.context.cluster.links.note_oversized(&publish.message, batch.now);
+            } else if (length * groups) as u64 > limit {
+                batch.report_refusal(index as usize, Refusal::TooMany { bound: Bound::Memory, limit });
+            } else {
+                continue;
+            }
+            batch.caller.services().counters().add(Counter::Refused, 1);
+            batch.count_if_silent(publish, DiscardReason::Refused);
+            oversized.push(index);
+        }
+        lists.refused.extend(&oversized);
+        oversized
+    }
+
     /// Send the publishes of a batch to other nodes. This node's queues have got theirs.
     pub(crate) fn forward_publishes(
         &self,
@@ -147,13 +172,7 @@ impl Publishing {
                 .filter(|(_, reached)| !**reached)
                 .for_each(|(index, _)| batch.unroutable(*index as usize));
         }
-        let oversized = oversized(batch, lists);
-        for index in &oversized {
-            self.context.cluster.links.note_oversized(&batch.publishes[*index as usize].message, batch.now);
-            batch.caller.services().counters().add(Counter::Refused, 1);
-            batch.count_if_silent(&batch.publishes[*index as usize], DiscardReason::Refused);
-            lists.refused.push(*index);
-        }
+        let oversized = self.refuse_oversized(batch, lists);
         let shares = shares(lists, batch, &oversized, &nodes);
         if shares.is_empty() {
             return;
@@ -336,17 +355,10 @@ impl Publishing {
     }
 }
 
-/// The publishes that are routed to a replicated queue, and are too large for it.
-fn oversized(batch: &Batch<'_, '_>, lists: &BatchScratch) -> Vec<u32> {
-    let is_replicated = |index: &u32| {
-        lists
-            .assignments
-            .iter()
-            .any(|it| it.publish == *index && group_of(lists.groups[it.group as usize].cell.id()).is_some())
-    };
-    let large =
-        (0..).zip(batch.publishes).filter(|(_, publish)| publish.message.body.len() > MAX_ENTRY_BODIES);
-    large.map(|(index, _)| index).filter(is_replicated).collect()
+/// The number of replication groups that a publish is routed to.
+fn groups_of(publish: u32, lists: &BatchScratch) -> usize {
+    let own = lists.assignments.iter().filter(|it| it.publish == publish);
+    own.filter_map(|it| group_of(lists.groups[it.group as usize].cell.id())).collect::<BTreeSet<_>>().len()
 }
 
 /// The confirms of the publishes that are forwarded and want one.

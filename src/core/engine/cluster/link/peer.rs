@@ -15,7 +15,7 @@ use crate::cluster::wire::calls::{Call, Returned};
 use crate::cluster::wire::frames::Frames;
 use crate::cluster::wire::{Record, Writer};
 use crate::model::Place;
-use crate::runtime::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount};
+use crate::runtime::{COPY_OVERHEAD, Charge, Holder, Memory, MemoryAccount, PausedReaders, budget};
 use bytes::Bytes;
 use fairlead_cluster_api::LinkEnd;
 use fairlead_kernel::refusal::Unavailable;
@@ -64,6 +64,8 @@ pub(crate) struct Peer {
     /// Bytes of publishes for which the peer has not made room again.
     owed: AtomicU64,
     credit: u64,
+    /// The bytes that all peers may owe.
+    most_owed: u64,
     /// Counts what all peers owe.
     account: MemoryAccount,
     /// Rank: above `state`.
@@ -89,7 +91,7 @@ pub(crate) struct PeerState {
     /// This node's connections that have a guest there.
     pub(crate) clients: BTreeMap<ConnectionId, Arc<ClientHandle>>,
     /// Connections that are not read until there is room.
-    pub(crate) paused: BTreeMap<ConnectionId, Waker>,
+    pub(crate) paused: PausedReaders,
     /// Guests of the peer's clients that have something to send.
     pub(crate) ready: VecDeque<ConnectionId>,
     /// The pings that are not answered.
@@ -119,7 +121,8 @@ impl Peer {
             state: Mutex::new(Some(PeerState::default())),
             end: OnceLock::new(),
             owed: AtomicU64::new(0),
-            credit: (memory.limit() / 256).clamp(LEAST_CREDIT, MOST_CREDIT),
+            credit: memory.share(budget::LINK_CREDIT).clamp(LEAST_CREDIT, MOST_CREDIT),
+            most_owed: memory.share(budget::MOST_FORWARDING).min(64 * MOST_CREDIT),
             account: memory.account(Holder::Forwarding).clone(),
             figures: Mutex::default(),
             addresses: Mutex::default(),
@@ -263,7 +266,7 @@ impl Peer {
     }
 
     pub(crate) fn remove_client(&self, connection: ConnectionId) {
-        self.with(|state| (state.clients.remove(&connection), state.paused.remove(&connection)));
+        self.with(|state| (state.clients.remove(&connection), state.paused.remove(connection)));
         self.stop_reporting_alarm_to(connection);
     }
 
@@ -277,7 +280,7 @@ impl Peer {
 
     /// Each connection can send one batch beyond the credit. If they add up to this much, all publishers are stopped.
     pub(crate) fn is_far_behind(&self) -> bool {
-        !self.has_credit() && self.account.bytes() > 64 * self.credit
+        !self.has_credit() && self.account.bytes() > self.most_owed
     }
 
     /// Whether a connection may send more. If not, it is woken when that may have changed.
@@ -286,7 +289,7 @@ impl Peer {
             let room = state.frames.full_bytes() < UNSENT
                 && (!publishes || (self.has_credit() && self.alarm().is_none()));
             if !room {
-                state.paused.insert(connection, waker.clone());
+                state.paused.add(connection, waker);
             }
             room
         })
@@ -305,7 +308,7 @@ impl Peer {
             state.owed.set(&self.account, self.owed.load(Ordering::Relaxed));
             std::mem::take(&mut state.paused)
         });
-        paused.unwrap_or_default().into_values().for_each(Waker::wake);
+        paused.unwrap_or_default().wake_all();
     }
 
     /// The next frame; `None` if there is none, but a guest is ready.

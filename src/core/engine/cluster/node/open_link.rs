@@ -17,7 +17,7 @@ use fairlead_kernel::Time;
 use fairlead_kernel::effect::DeliveryBatch;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 
 /// A link as the cluster layer has it.
 pub(crate) struct OpenLink {
@@ -149,6 +149,6 @@ impl Link for OpenLink {
                 mailbox.put(Outcome::Lost);
             }
         }
-        state.paused.into_values().for_each(Waker::wake);
+        state.paused.wake_all();
     }
 }

@@ -213,14 +213,15 @@ impl Receiving {
             "this node's replica could not store a snapshot: {error}"
         );
         // A replacement starts empty, so it needs space for the snapshot alone.
-        let reason = match error {
-            TransferError::Unreadable(error) => &error.to_string(),
-            TransferError::Failed(_) if is_crowded && is_repeated => {
-                "its old messages and a snapshot do not fit on the disk together"
+        match error {
+            TransferError::Unreadable(error) => {
+                self.host.with(|replica, scope| replica.steering.note_damage(scope, &error.to_string()));
             }
-            TransferError::Failed(_) => return,
-        };
-        self.host.with(|replica, scope| replica.steering.note_damage(scope, reason));
+            TransferError::Failed(_) if is_crowded && is_repeated => {
+                self.host.with(|replica, scope| replica.steering.note_no_room_for_snapshot(scope));
+            }
+            TransferError::Failed(_) => {}
+        }
     }
 }
 

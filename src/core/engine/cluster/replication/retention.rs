@@ -5,7 +5,7 @@
 //! the messages that it lacks. If more entries arrive during a snapshot than the leader can keep, another one follows.
 //! From then on the leader proposes only half as many bytes as it sends, so each snapshot is shorter than the last.
 
-use crate::runtime::{Charge, Holder, Memory, MemoryLevel};
+use crate::runtime::{Charge, Holder, Memory, MemoryLevel, budget};
 use fairlead_kernel::Time;
 
 /// The most bytes for a replica that is running, however much memory there is.
@@ -45,7 +45,8 @@ pub(super) struct Retention {
 
 /// The bytes for all replicas of this node.
 fn node_share(memory: &Memory) -> u64 {
-    memory.limit() / if memory.process().level() >= MemoryLevel::High { 24 } else { 6 }
+    let is_high = memory.process().level() >= MemoryLevel::High;
+    memory.share(if is_high { budget::LEAST_FOR_LAGGING_REPLICAS } else { budget::LAGGING_REPLICAS })
 }
 
 impl Retention {
@@ -57,7 +58,7 @@ impl Retention {
 
     /// Whether the log has grown so much that it must be trimmed before the next tick.
     pub(super) fn is_trim_due(&self, memory: &Memory, bytes: u64) -> bool {
-        bytes > self.counted + (memory.limit() / 256).min(MAX_BYTES_IF_ABSENT)
+        bytes > self.counted + memory.share(budget::LINK_CREDIT).min(MAX_BYTES_IF_ABSENT)
     }
 
     /// The bytes of applied entries to keep, on a node with this many groups.

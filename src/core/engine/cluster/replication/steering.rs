@@ -166,6 +166,17 @@ impl Steering {
         scope.group.request_tick();
     }
 
+    /// Has the replica replaced, as if it were damaged.
+    pub(super) fn note_no_room_for_snapshot(&mut self, scope: Scope<'_>) {
+        if !std::mem::replace(&mut self.is_damaged, true) {
+            tracing::warn!(
+                group = scope.group.id().0,
+                "this node's disk has no room for a snapshot beside the replica's old messages; the replica is rebuilt"
+            );
+            scope.group.request_tick();
+        }
+    }
+
     pub(super) fn note_damage(&mut self, scope: Scope<'_>, reason: &str) {
         if !std::mem::replace(&mut self.is_damaged, true) {
             tracing::error!(

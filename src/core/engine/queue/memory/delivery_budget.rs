@@ -4,7 +4,7 @@
 //! messages are therefore read and delivered only while all deliveries in transit are within their share. A reserve
 //! remains however short memory is, so that consumers can always drain.
 
-use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime};
+use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime, budget};
 use fairlead_kernel::queue::{Allowance, LARGE_MESSAGE, READ_AHEAD};
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
@@ -91,7 +91,7 @@ impl DeliveryBudget {
     #[inline]
     fn room(&self, memory: &Memory) -> u64 {
         let is_full = memory.process().level() >= MemoryLevel::High || memory.used() > memory.stop_above();
-        let share = if is_full { memory.limit() / 64 } else { memory.delivery_share() };
+        let share = if is_full { memory.share(budget::DRAIN_RESERVE) } else { memory.delivery_share() };
         share.saturating_sub(held(memory))
     }
 
@@ -109,28 +109,30 @@ impl DeliveryBudget {
             (0, stalled_at) => stalled_at,
         };
         self.stalled_at.store(stalled_at, Ordering::Relaxed);
-        let most = self.stalled_bytes.fetch_min(held, Ordering::Relaxed).min(held) + memory.limit() / 16;
+        let most = self.stalled_bytes.fetch_min(held, Ordering::Relaxed).min(held)
+            + memory.share(budget::BESIDE_STALLED);
         let has_memory = memory.process().level() < MemoryLevel::High && held < most;
         // Within the share, a message has at most a quarter of the limit, which gives the same total.
-        let mut largest = if room > 0 { u64::MAX } else { memory.max_deliveries().saturating_sub(held) };
+        let mut largest =
+            if room > 0 { u64::MAX } else { memory.share(budget::MOST_DELIVERIES).saturating_sub(held) };
         let wait = if memory.spares_other_nodes() { SPARING_LARGEST_WAIT } else { LARGEST_WAIT };
         if room == 0 && now < Time(stalled_at).after_milliseconds(wait) {
-            largest = largest.min(memory.limit() / 64);
+            largest = largest.min(memory.share(budget::DRAIN_RESERVE));
         } else if room == 0 && memory.spares_other_nodes() {
             // The queue and a frame each have a copy, and other nodes may send theirs to this one at the same time.
-            largest = largest.min((memory.process().headroom() / 2).max(memory.limit() / 64));
+            largest = largest.min((memory.process().headroom() / 2).max(memory.share(budget::DRAIN_RESERVE)));
         }
         Room { bytes: room.max(u64::from(has_memory && largest > 0 && stalled_at <= now.0)), largest }
     }
 
     #[inline]
     fn is_open(memory: &Memory) -> bool {
-        let part = match memory.process().level() {
-            MemoryLevel::Ample | MemoryLevel::Tight => 2,
-            MemoryLevel::High => 8,
-            MemoryLevel::Critical | MemoryLevel::Exhausted => 64,
+        let most = match memory.process().level() {
+            MemoryLevel::Ample | MemoryLevel::Tight => memory.share(budget::ALL_DELIVERIES),
+            MemoryLevel::High => memory.share(budget::DELIVERIES),
+            MemoryLevel::Critical | MemoryLevel::Exhausted => memory.share(budget::DRAIN_RESERVE),
         };
-        held(memory) < memory.limit() / part
+        held(memory) < most
     }
 
     /// What a queue with this many unsettled deliveries may do in its next step.
@@ -140,13 +142,14 @@ impl DeliveryBudget {
         let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
         let least = memory.for_unsettled(LEAST_UNSETTLED);
-        let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.limit() / 16 * 3);
+        let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.share(budget::OVERDRAWN));
         let max_unsettled = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
         Allowance {
             large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
             large_bytes: if self.has_waiting() { 0 } else { room },
             // Steps run at the same time, and each would find the same room. Larger messages line up for one thread.
-            largest: memory.limit() / 16,
+            largest: memory.share(budget::NODE_MESSAGE),
+            largest_read: memory.largest_read(),
             is_open: Self::is_open(memory),
             max_unsettled,
             read_ahead: match room {

@@ -51,7 +51,9 @@ impl Queues {
         let (max_copies, mut waiting) = (MAX_COPIES / sources.len().max(1), Vec::new());
 
         for source in sources {
-            let Some(mut taken) = source.take_dead_letters(most) else { continue };
+            let Some(mut taken) = source.with_letters(|letters, _| letters.take(&self.runtime, most)) else {
+                continue;
+            };
             let count = taken.letters.len();
             let waits = !self.fill_round(&mut round, (&source, &mut taken.letters), max_copies, scratch, now);
             if taken.letters.len() < count {
@@ -60,9 +62,11 @@ impl Queues {
                 taken.stall.note_wait(now);
             }
             let is_stalled = taken.stall.take_if_due(now);
-            if !taken.letters.is_empty() && source.put_dead_letters_back(taken, waits) {
-                // This counts the queue's memory again.
-                source.enter(self, scratch, now, |_| ());
+            if !taken.letters.is_empty() {
+                source.with_letters(|letters, queue| letters.put_back(&self.runtime, queue, taken));
+            }
+            if waits {
+                self.let_letters_wait(&source);
             }
             if is_stalled {
                 self.requeue_stalled_retries(&source, scratch, now);
@@ -78,10 +82,46 @@ impl Queues {
         round.letters.is_empty()
     }
 
+    fn let_letters_wait(&self, source: &QueueCell) {
+        if source.with_letters(|letters, queue| letters.begin_waiting(&self.runtime, queue)) {
+            // This counts the queue's memory again.
+            source.shrink(&self.runtime, |_, _, _| ());
+        }
+    }
+
+    /// Frees the memory of the letters that wait for memory.
+    pub(in crate::queue) fn unload_letters_if_held_back(&self) {
+        if self.runtime.memory().holds_back_letters() {
+            let sources: Vec<_> = self.dead_letter_queues.lock().iter().cloned().collect();
+            sources.iter().for_each(|source| self.let_letters_wait(source));
+        }
+    }
+
+    /// Drops the letters that wait for disk space or memory, and returns their number.
+    pub(in crate::queue) fn purge_waiting_letters(
+        &self,
+        source: &Arc<QueueCell>,
+        scratch: &mut Scratch,
+        now: Time,
+    ) -> u64 {
+        let taken = source.with_letters(|letters, _| {
+            letters.are_waiting().then(|| letters.take(&self.runtime, usize::MAX))
+        });
+        let Some(mut taken) = taken.flatten() else { return 0 };
+        let sequences: Vec<_> = taken.letters.iter().filter_map(|it| it.letter.sequence).collect();
+        // A publish that the queue has refused was never one of its messages.
+        taken.letters.retain(|it| it.letter.sequence.is_none());
+        source.with_letters(|letters, queue| letters.put_back(&self.runtime, queue, taken));
+        source.enter(self, scratch, now, |q| q.queue.purge_letters(&sequences, &mut q.turn)).unwrap_or(0)
+    }
+
     /// Returns the waiting letters that are bound for a retry queue to their source.
     #[cold]
     fn requeue_stalled_retries(&self, source: &Arc<QueueCell>, scratch: &mut Scratch, now: Time) {
-        let Some(mut taken) = source.take_dead_letters(usize::MAX) else { return };
+        let Some(mut taken) = source.with_letters(|letters, _| letters.take(&self.runtime, usize::MAX))
+        else {
+            return;
+        };
         let mut requeued = Vec::new();
         taken.letters.retain(|DepartingLetter { letter, .. }| {
             let sequence = letter.sequence.filter(|_| {
@@ -95,7 +135,7 @@ impl Queues {
             requeued.extend(sequence);
             sequence.is_none()
         });
-        source.put_dead_letters_back(taken, true);
+        source.with_letters(|letters, queue| letters.put_back(&self.runtime, queue, taken));
         if !requeued.is_empty() {
             requeue_retries(self, source, &requeued, scratch, now);
         }
@@ -117,9 +157,8 @@ impl Queues {
             let body = next.unloaded + Message::view(&next.letter.message).body.len();
             let bytes = disk_bytes(&next.letter.message, body, local_copies(&next.letter, &route));
             if let (Some(store), Some(claim)) = (&self.store, &mut round.claim)
-                && !store
-                    .letter_room()
-                    .admits(claim, bytes, || is_due_retry(next.letter.reason, &route.targets))
+                && !store.letter_room().admits(claim, bytes, || is_awaited(&next.letter, &route))
+                && needs_disk(&next.letter, &route)
             {
                 letters.push_front(next);
                 return false;
@@ -180,6 +219,20 @@ pub(crate) fn rebuild_letter(
         q.turn.effects.allowance.extend(room.bytes, room.largest);
     }
     q.queue.rebuild_dead_letter(sequence, death, &mut q.turn)
+}
+
+/// Whether a consumer can soon free the space that a letter takes.
+fn is_awaited(letter: &DeadLetter, route: &Route) -> bool {
+    is_due_retry(letter.reason, &route.targets)
+        || route.targets.iter().any(|cell| cell.is_awaiting_messages())
+}
+
+/// False for a transient letter for local queues. It is written only if it is spilled, which checks for room itself.
+fn needs_disk(letter: &DeadLetter, route: &Route) -> bool {
+    let records = |cell: &Arc<QueueCell>| {
+        !cell.is_local() || cell.with_log(|_, log| log.records_message(letter.message.persistent))
+    };
+    !route.observers.is_empty() || route.targets.iter().any(records)
 }
 
 /// The copies that this round writes. Those for replicated queues wait for disk space on their way there.

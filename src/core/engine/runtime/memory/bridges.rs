@@ -3,7 +3,7 @@
 //! A bridge keeps a message until its target has stored it, which may take for ever. Each bridge therefore gets half of
 //! what the others have left, so that blocked bridges leave room for those that work.
 
-use super::{Charge, Holder, Memory, MemoryAccount, MemoryLevel};
+use super::{Charge, Holder, Memory, MemoryAccount, MemoryLevel, budget};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -27,8 +27,9 @@ impl Memory {
 
     /// Whether a bridge may add a message of any size. A reserve remains, because a bridge may be what drains a queue.
     fn admits_to_bridges(&self) -> bool {
-        let sixty_fourths = if self.process.level() >= MemoryLevel::High { 1 } else { 12 };
-        self.complete_in_bridges() < self.limit() / 64 * sixty_fourths
+        let is_high = self.process.level() >= MemoryLevel::High;
+        self.complete_in_bridges()
+            < self.share(if is_high { budget::DRAIN_RESERVE } else { budget::OVERDRAWN })
     }
 }
 
@@ -44,7 +45,7 @@ impl BridgeWindow {
     /// The most bytes that the bridge may have in flight now.
     pub(crate) fn size(&self, memory: &Memory) -> u64 {
         let others = memory.complete_in_bridges().saturating_sub(self.0.bytes());
-        let half = (memory.limit() / 16).saturating_sub(others) / 2;
+        let half = memory.share(budget::BRIDGES).saturating_sub(others) / 2;
         if memory.admits_to_bridges() { half.clamp(*WINDOW.start(), *WINDOW.end()) } else { 0 }
     }
 }
@@ -70,19 +71,19 @@ impl Drop for Turn {
 impl BridgeBuffers {
     /// Counts the bytes of the message that is arriving, and returns whether more may be read.
     pub(crate) fn set_incomplete(&mut self, memory: &Memory, bytes: u64) -> bool {
-        let budget = &memory.bridges;
+        let bridges = &memory.bridges;
         self.in_total.set(memory.account(Holder::Bridges), bytes);
-        self.in_incomplete.set(&budget.incomplete, bytes);
+        self.in_incomplete.set(&bridges.incomplete, bytes);
         if bytes <= SMALL_ARRIVAL {
             self.turn = None;
             return true;
         }
         if self.turn.is_none() && memory.admits_to_bridges() {
-            if budget.incomplete.bytes() < memory.limit() / 32 {
+            if bridges.incomplete.bytes() < memory.share(budget::INCOMPLETE_IN_BRIDGES) {
                 return true;
             }
-            let is_free = !budget.is_turn_taken.swap(true, Ordering::Acquire);
-            self.turn = is_free.then(|| Turn(Arc::clone(&budget.is_turn_taken)));
+            let is_free = !bridges.is_turn_taken.swap(true, Ordering::Acquire);
+            self.turn = is_free.then(|| Turn(Arc::clone(&bridges.is_turn_taken)));
         }
         self.turn.is_some()
     }

@@ -14,7 +14,7 @@ pub(crate) enum Holder {
     ExchangeHistories,
     /// Commands that AMQP 0-10 sessions keep for their resumption.
     SessionReplay,
-    /// Dead letters and other messages that wait for a queue on another node.
+    /// Dead letters and other messages that wait for their target queues.
     Departures,
     /// Messages on their way from the journal to a consumer's socket, or to a dead-letter queue.
     Deliveries,
@@ -24,10 +24,18 @@ pub(crate) enum Holder {
     Replication,
     /// Messages that bridges have taken, or are receiving.
     Bridges,
+    /// Client connections, with their first few channels, links and consumers.
+    Connections,
+    /// Their further channels, links and consumers.
+    Channels,
+    /// The read buffers that they keep between two reads.
+    ReadBuffers,
+    /// The kernel's buffers of their sockets, beyond the smallest size. These are outside the process.
+    Sockets,
 }
 
 impl Holder {
-    pub(crate) const ALL: [Holder; 9] = [
+    pub(crate) const ALL: [Holder; 13] = [
         Holder::Arriving,
         Holder::Transactions,
         Holder::ExchangeHistories,
@@ -37,6 +45,10 @@ impl Holder {
         Holder::Forwarding,
         Holder::Replication,
         Holder::Bridges,
+        Holder::Connections,
+        Holder::Channels,
+        Holder::ReadBuffers,
+        Holder::Sockets,
     ];
 
     /// The name in the HTTP API and in metrics.
@@ -51,13 +63,24 @@ impl Holder {
             Holder::Forwarding => "forwarding",
             Holder::Replication => "replication",
             Holder::Bridges => "bridges",
+            Holder::Connections => "connections",
+            Holder::Channels => "channels",
+            Holder::ReadBuffers => "read_buffers",
+            Holder::Sockets => "sockets",
         }
     }
 
     /// Whether these bytes are message memory, which the thresholds in the settings apply to. The other holders are
     /// bounded by shares of the limit.
     pub(crate) fn is_message_memory(self) -> bool {
-        !matches!(self, Holder::Deliveries | Holder::Forwarding | Holder::Replication | Holder::Bridges)
+        matches!(
+            self,
+            Holder::Arriving
+                | Holder::Transactions
+                | Holder::ExchangeHistories
+                | Holder::SessionReplay
+                | Holder::Departures
+        )
     }
 }
 
@@ -98,7 +121,12 @@ impl Charge {
     /// Counts these bytes instead of the previous ones. The account must always be the same.
     #[inline]
     pub(crate) fn set(&mut self, account: &Account, bytes: u64) {
-        let bytes = bytes - bytes % GRANULE;
+        self.set_exactly(account, bytes - bytes % GRANULE);
+    }
+
+    /// Like [`Charge::set`], for bytes that seldom change.
+    #[inline]
+    pub(crate) fn set_exactly(&mut self, account: &Account, bytes: u64) {
         if bytes != self.bytes {
             let difference = bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes));
             self.account.get_or_insert_with(|| account.clone()).change(difference.cast_signed());

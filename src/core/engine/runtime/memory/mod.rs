@@ -4,14 +4,16 @@
 //! what they can to the journal. Above the other, publishers are blocked; the timer task announces that, so that
 //! notifications are ordered. Data in transit gets shares of the limit instead, and waits for them.
 //!
+//! - `budget`: all fractions of the limit
 //! - `holders`: the accounts
+//! - `permits`: admits what no consumer can free
 //! - `bridges`: the share of bridges
 //! - `process`: the real memory of the process
-//! - `paused`: publishers that wait for memory
 
 mod bridges;
+pub mod budget;
 mod holders;
-mod paused;
+mod permits;
 mod process;
 
 pub use bridges::{BridgeBuffers, BridgeWindow};
@@ -19,7 +21,9 @@ pub(crate) use holders::{Account as MemoryAccount, Charge, Holder};
 pub use process::{MemoryLevel, MemoryProbe};
 
 use crate::model::Settings;
-use paused::PausedReaders;
+use crate::runtime::PausedReaders;
+use fairlead_kernel::queue::{LARGE_MESSAGE, RunRule};
+use parking_lot::Mutex;
 use process::ProcessGauge;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
@@ -34,7 +38,8 @@ pub struct Memory {
     accounts: [MemoryAccount; Holder::ALL.len()],
     admitted_transactions: AtomicU64,
     process: ProcessGauge,
-    paused: PausedReaders,
+    /// The publishers that wait for memory. The timer task wakes them to check again. Rank: leaf.
+    paused: Mutex<PausedReaders>,
     bridges: bridges::BridgeBudget,
     limit: AtomicU64,
     page_out_above: AtomicU64,
@@ -42,6 +47,8 @@ pub struct Memory {
     queue_overhead: MemoryAccount,
     /// An estimate of the part of message memory that deduplication ids take.
     ids: MemoryAccount,
+    /// The part of message memory that delayed messages take.
+    delays: MemoryAccount,
     /// The least message memory since dead letters found it above the threshold. 0 if it is not above.
     before_letters: AtomicU64,
     shares_consumers: AtomicBool,
@@ -81,6 +88,12 @@ impl Memory {
         &self.admitted_transactions
     }
 
+    /// The bytes of a share of the limit.
+    #[inline]
+    pub(crate) fn share(&self, share: budget::Share) -> u64 {
+        share.of(self.limit())
+    }
+
     /// The bytes that queues and replicas hold.
     pub(crate) fn in_queues(&self) -> u64 {
         let others = Holder::ALL.into_iter().filter(|holder| holder.is_message_memory());
@@ -92,7 +105,7 @@ impl Memory {
         &self.process
     }
 
-    pub(crate) fn paused(&self) -> &PausedReaders {
+    pub(crate) fn paused(&self) -> &Mutex<PausedReaders> {
         &self.paused
     }
 
@@ -105,7 +118,7 @@ impl Memory {
     /// See [`ProcessGauge::sample`]. Thousands of queues make caches shrink earlier, because their small allocations keep
     /// the allocator from returning memory quickly.
     pub(crate) fn sample(&self) -> bool {
-        let for_queues = self.queue_overhead.bytes().min(self.limit() / 8);
+        let for_queues = self.queue_overhead.bytes().min(self.share(budget::QUEUE_OVERHEAD));
         self.process.sample(self.account(Holder::Deliveries).bytes() + for_queues)
     }
 
@@ -117,10 +130,18 @@ impl Memory {
         &self.ids
     }
 
-    /// Neither consumers nor a purge can free deduplication ids, so they must not suffice to raise the alarm.
     #[inline]
-    pub(crate) fn has_room_for_ids(&self) -> bool {
-        self.ids.bytes() < self.stop_above() / 2
+    pub(crate) fn delays(&self) -> &MemoryAccount {
+        &self.delays
+    }
+
+    /// The most bytes of one message that the process has room for.
+    #[inline]
+    pub(crate) fn largest_read(&self) -> u64 {
+        match self.process.level() {
+            MemoryLevel::Ample => u64::MAX,
+            _ => self.share(budget::CEILING).saturating_sub(self.process.bytes()).max(LARGE_MESSAGE.into()),
+        }
     }
 
     /// Whether dead letters have to wait, because their targets keep them in memory and no alarm blocks them. Letters that
@@ -140,23 +161,24 @@ impl Memory {
         least > 0 && (used > least + mark / 8 || self.process.level() >= MemoryLevel::Critical)
     }
 
-    /// The bytes of deliveries in transit above which large messages wait. The node of a consumer holds what all
-    /// nodes have sent to it.
+    /// The bytes of deliveries in transit above which large messages wait.
     #[inline]
     pub(crate) fn delivery_share(&self) -> u64 {
-        self.for_deliveries(if self.shares_consumers() { self.limit() / 16 } else { self.limit() / 8 })
+        self.for_deliveries(self.share(if self.shares_consumers() {
+            budget::NODE_DELIVERIES
+        } else {
+            budget::DELIVERIES
+        }))
     }
 
-    /// The most bytes of deliveries in transit: their share, and one message of the largest size.
-    pub(crate) fn max_deliveries(&self) -> u64 {
-        self.limit() / 8 * 3
-    }
-
-    /// The most deliveries of all queues that are not settled. They take about a tenth of the limit, because the
-    /// node of a consumer keeps several records of each.
+    /// The most deliveries of all queues that are not settled.
     #[inline]
     pub(crate) fn max_unsettled(&self) -> u64 {
-        self.for_unsettled(if self.shares_consumers() { self.limit() / 4096 } else { self.limit() / 1024 })
+        self.for_unsettled(self.share(if self.shares_consumers() {
+            budget::NODE_UNSETTLED
+        } else {
+            budget::UNSETTLED
+        }))
     }
 
     #[inline]
@@ -174,7 +196,7 @@ impl Memory {
 
     #[inline]
     fn has_many_queues(&self) -> bool {
-        self.queue_overhead.bytes() > self.limit() / 8
+        self.queue_overhead.bytes() > self.share(budget::QUEUE_OVERHEAD)
     }
 
     /// What a bound on unsettled deliveries allows now. With thousands of queues, all of them can be in transit at once.
@@ -200,6 +222,15 @@ impl Memory {
     #[inline]
     pub(crate) fn is_short(&self) -> bool {
         self.used() > self.evict_above() / 4 * 3
+    }
+
+    /// When the delayed entries of a queue leave memory.
+    #[inline]
+    pub(crate) fn run_rule(&self) -> RunRule {
+        RunRule {
+            budget: usize::try_from(self.queue).unwrap_or(usize::MAX),
+            is_short: self.are_delays_short(),
+        }
     }
 
     /// Bytes of messages that a queue may hold in memory now, if they are also on disk.
@@ -259,11 +290,11 @@ impl Memory {
         self.used() > mark - room && self.used().saturating_sub(self.exempt_from_alarm()) > mark - room
     }
 
-    /// An alarm would keep incomplete messages from completing, and a transaction as large as the threshold from
-    /// committing. Both have bounds of their own.
+    /// Consumers must be able to end an alarm. They cannot free incomplete messages, and an eighth of the threshold is
+    /// always left for what they can free.
     fn exempt_from_alarm(&self) -> u64 {
-        let transactions = self.account(Holder::Transactions).bytes().min(self.stop_above() / 16);
-        self.account(Holder::Arriving).bytes() + transactions
+        self.account(Holder::Arriving).bytes()
+            + self.lasting_messages().saturating_sub(self.stop_above() / 8 * 7)
     }
 
     /// Whether half of the memory is free.

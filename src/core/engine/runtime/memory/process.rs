@@ -3,6 +3,7 @@
 //! It is sampled whenever a thread has taken in another megabyte, so a fast rise is seen early and an idle broker
 //! pays nothing.
 
+use super::budget;
 use std::cell::Cell;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -13,8 +14,6 @@ pub type MemoryProbe = Box<dyn Fn() -> Option<u64> + Send + Sync>;
 
 /// The bytes that one thread takes in between two samples.
 const SAMPLE_EVERY: u64 = 1 << 20;
-/// Publishers are paused at this percentage of the limit, unless the threshold for messages is set higher.
-const PAUSE_PERCENT: u64 = 70;
 
 thread_local! {
     static TAKEN_IN: Cell<u64> = const { Cell::new(0) };
@@ -29,9 +28,9 @@ pub enum MemoryLevel {
     Tight,
     /// Publishers are paused. If that lasts, the memory alarm is raised.
     High,
-    /// Deliveries use only their reserve, and new queues, exchanges and bindings are refused.
+    /// Deliveries use only their reserve, and new queues, exchanges, bindings and further channels are refused.
     Critical,
-    /// New connections and consumers are refused.
+    /// New connections are refused.
     Exhausted,
 }
 
@@ -66,12 +65,11 @@ impl ProcessGauge {
     }
 
     pub(super) fn set_marks(&self, limit: u64, stop_above: u64) {
-        let percent = limit / 100;
-        let high = stop_above.saturating_add(10 * percent).clamp(PAUSE_PERCENT * percent, 88 * percent);
+        let before = budget::BEFORE_PAUSE.of(limit);
+        let high =
+            stop_above.saturating_add(before).clamp(budget::PAUSE.of(limit), budget::LATEST_PAUSE.of(limit));
         let third = (limit - high) / 3;
-        for (mark, bytes) in
-            self.marks.iter().zip([high - 10 * percent, high, high + third, high + 2 * third])
-        {
+        for (mark, bytes) in self.marks.iter().zip([high - before, high, high + third, high + 2 * third]) {
             mark.store(bytes, Ordering::Relaxed);
         }
     }

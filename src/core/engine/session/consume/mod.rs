@@ -8,7 +8,6 @@ pub(crate) mod subscriptions;
 
 use crate::queue::{LockedQueue, QueueCell, REPLY_BYTES, REPLY_PREFIX, SessionWindow};
 use crate::runtime::Clock;
-use crate::runtime::MemoryLevel;
 use crate::runtime::events::BrokerEvent;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
@@ -92,10 +91,6 @@ impl Consuming<'_> {
         now: Time,
     ) -> Result<Arc<ConsumerSettings>, Refusal> {
         let (caller, settings) = (self.caller, Arc::new(settings));
-        // A new leader must restore the consumers of other nodes whatever its memory.
-        if caller.role.is_refused_for_memory() {
-            caller.services.runtime().check_memory(MemoryLevel::Exhausted)?;
-        }
         let window = self.sessions.open(session).window.as_ref().map(|(window, _)| Arc::clone(window));
         let transfer_window = self.subscriptions.next_transfer_window(caller, id);
         let mut attachment = Attachment {

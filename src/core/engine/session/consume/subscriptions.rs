@@ -139,6 +139,10 @@ impl Subscriptions {
         Some(&mut self.consumers[index])
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.consumers.len()
+    }
+
     pub(super) fn of_session(&self, session: SessionId) -> impl Iterator<Item = &Consumer> {
         self.consumers.iter().filter(move |consumer| consumer.session == session)
     }

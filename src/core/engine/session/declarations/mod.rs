@@ -8,7 +8,6 @@
 mod events;
 
 use crate::queue::{DeleteIf, QueueCell, Queues, apply_commands};
-use crate::runtime::MemoryLevel;
 use crate::runtime::events::Disposition;
 use crate::session::caller::Caller;
 use crate::session::requests::Answer;
@@ -128,7 +127,7 @@ impl Declarations<'_> {
                 | Request::ReplaceBindings { .. }
         );
         if adds && !decision.commands.is_empty() && self.caller.role.is_refused_for_memory() {
-            services.runtime().check_memory(MemoryLevel::Critical)?;
+            services.runtime().check_memory_for_declaration()?;
         }
         Ok(decision)
     }

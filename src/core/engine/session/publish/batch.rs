@@ -206,7 +206,7 @@ impl<'b, 'p> Batch<'b, 'p> {
             _ => SHARE_ABOVE + 1,
         };
         let message = &self.publishes[index].message;
-        if message.shared.is_none() && message.body.len() >= least {
+        if message.shared.is_none() && (message.body.len() >= least || message.head.len() > SHARE_ABOVE) {
             self.shares.push((index as u32, message.to_shared()));
         }
     }

@@ -73,7 +73,7 @@ pub(super) fn enqueue_groups(batch: &mut Batch<'_, '_>, scratch: &mut Scratch, r
 #[cold]
 fn report_refused_delays(batch: &mut Batch<'_, '_>, queue: &str, publishes: &[u32]) {
     let runtime = batch.caller.services.runtime();
-    let limit = runtime.delay_memory_limit();
+    let limit = runtime.memory().delay_limit();
     if let Some(withheld) = runtime.pressure().log_limit().pass(batch.now) {
         let messages = publishes.len();
         tracing::warn!(

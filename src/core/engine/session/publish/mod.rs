@@ -365,7 +365,11 @@ impl Publishing<'_> {
         let session = self.sessions.open(publish.session);
         match session.branches.current() {
             Some(branch) => caller.services.coordinator().hold_in_branch(branch, publish),
-            None => session.transaction.push(caller.services.runtime(), publish),
+            None => session.transaction.push(
+                caller.services.runtime(),
+                &caller.entry.holdings.transactions,
+                publish,
+            ),
         }
     }
 
@@ -446,7 +450,7 @@ fn names_missing_queue(publish: &Publish<'_>, batch: &Batch<'_, '_>) -> bool {
 
 /// Checks that the entries which a transaction has made so far, in all its queues, fit into the share of transactions.
 fn check_copies(caller: &Caller, copies: usize) -> Result<(), Refusal> {
-    let limit = caller.services.settings().transaction_memory;
+    let limit = caller.services.runtime().transaction_memory();
     match copies as u64 * COPY_OVERHEAD > limit {
         true => Err(Refusal::TooMany { bound: Bound::TransactionMemory, limit }),
         false => Ok(()),

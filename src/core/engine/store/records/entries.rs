@@ -2,11 +2,12 @@
 //!
 //! A part begins with the queue's next sequence (8 bytes). The number of stored pages follows, and for each
 //! page these numbers: first and last sequence, messages, bytes, hash, flags (1 redelivered, 2 arrivals, 4 delayed, 8 high,
-//! 16 expiry),
+//! 16 expiry, 32 levels),
 //! the page's position, the number of segments, for each segment a position and a number of messages, and in a
 //! stream the arrivals of the first and the last message. A page of delayed entries ends with its first due time, and
-//! the time until which they are suspect. A page with entries of the higher of two priority levels
-//! continues with their number, and one with expiring entries ends with the first expiry.
+//! the time until which they are suspect. Up to format 10, a page with entries of priority level 1 continues with their
+//! number. A page with expiring entries continues with the first expiry. One with levels other than 0 ends with a bit for
+//! each level, in four numbers.
 //! The entries follow. Numbers have seven bits per byte, lowest first, with the highest bit set where more
 //! bytes follow:
 //!
@@ -19,7 +20,7 @@
 //! ```
 
 use super::fields::Fields;
-use fairlead_kernel::queue::{PageDelay, SavedEntry, SavedMessage, StoredPage};
+use fairlead_kernel::queue::{LevelSet, PageDelay, SavedEntry, SavedMessage, StoredPage};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::HashMap;
 
@@ -39,10 +40,12 @@ const SPILLED: u64 = 128;
 const ARRIVALS: u64 = 2;
 /// The flag of a stored page of delayed entries.
 const DELAYED: u64 = 4;
-/// The flag of a stored page that has entries of a higher priority level.
+/// The flag with which format 10 marks a stored page that has entries of level 1.
 const HIGH: u64 = 8;
 /// The flag of a stored page with entries that expire.
 const FIRST_EXPIRY: u64 = 16;
+/// The flag of a stored page that lists its priority levels.
+const LEVELS: u64 = 32;
 
 /// The most stored pages in one part.
 const PAGES_PER_PART: usize = 1024;
@@ -133,14 +136,14 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
             stored,
             arrivals,
             delay,
-            high,
+            levels,
             first_expiry,
             spilled: _,
         } = stored_page;
         let flags = flag(REDELIVERED, *redelivered)
             | flag(ARRIVALS, arrivals.is_some())
             | flag(DELAYED, delay.is_some())
-            | flag(HIGH, *high > 0)
+            | flag(LEVELS, *levels != LevelSet::default())
             | flag(FIRST_EXPIRY, first_expiry.0 > 0);
         for number in [first.0, last.0, *messages, *bytes, *hash, flags, *page] {
             put(part, number);
@@ -152,7 +155,12 @@ fn put_stored_pages(part: &mut Vec<u8>, stored_pages: &[&StoredPage]) {
         }
         arrivals.iter().flat_map(|(first, last)| [first, last]).for_each(|time| put(part, time.0));
         delay.iter().flat_map(|it| [it.first_due, it.suspect_until]).for_each(|time| put(part, time.0));
-        [*high, first_expiry.0].into_iter().filter(|number| *number > 0).for_each(|number| put(part, number));
+        if flags & FIRST_EXPIRY != 0 {
+            put(part, first_expiry.0);
+        }
+        if flags & LEVELS != 0 {
+            levels.0.iter().for_each(|word| put(part, *word));
+        }
     }
 }
 
@@ -168,6 +176,12 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
         let arrivals = times(ARRIVALS)?;
         let delay = times(DELAYED)?.map(|(first_due, suspect_until)| PageDelay { first_due, suspect_until });
         let redelivered = flags & REDELIVERED != 0;
+        let high = if flags & HIGH == 0 { 0 } else { get(fields)? };
+        let first_expiry = Time(if flags & FIRST_EXPIRY == 0 { 0 } else { get(fields)? });
+        let levels = match flags & LEVELS {
+            0 => [(high < messages).then_some(0), (high > 0).then_some(1)].into_iter().flatten().collect(),
+            _ => LevelSet([get(fields)?, get(fields)?, get(fields)?, get(fields)?]),
+        };
         each(StoredPage {
             first,
             last,
@@ -179,8 +193,8 @@ fn get_stored_pages(fields: &mut Fields<'_>, mut each: impl FnMut(StoredPage)) -
             stored: stored?,
             arrivals,
             delay,
-            high: if flags & HIGH == 0 { 0 } else { get(fields)? },
-            first_expiry: Time(if flags & FIRST_EXPIRY == 0 { 0 } else { get(fields)? }),
+            levels,
+            first_expiry,
             spilled: None,
         });
     }
@@ -336,11 +350,21 @@ mod tests {
     }
 
     #[test]
+    fn a_page_of_format_10_gives_its_levels_by_the_number_of_high_entries() {
+        for (high, levels) in [(3, [0, 1]), (10, [1, 1])] {
+            let (mut part, mut pages) = (Vec::new(), Vec::new());
+            [1, 1, 10, 10, 100, 0, HIGH, 4096, 0, high].into_iter().for_each(|number| put(&mut part, number));
+            get_stored_pages(&mut Fields(&part), |page| pages.push(page.levels)).unwrap();
+            assert_eq!(pages, [levels.into_iter().collect()]);
+        }
+    }
+
+    #[test]
     fn what_is_encoded_is_read_back_and_nothing_cut_short_is_taken_for_it() {
         let entries: Vec<SavedEntry> = (0..200_000).map(entry).collect();
         let parts_of: HashMap<u64, Box<[u64]>> = [(1077, vec![5, u64::MAX, 1077].into())].into();
         let stored_page = |first: u64| StoredPage {
-            high: first % 3,
+            levels: [0, (first % 3 * 100) as u8].into_iter().collect(),
             first_expiry: Time(first % 7),
             arrivals: first.is_multiple_of(2).then_some((Time(first), Time(first << 20))),
             delay: first

@@ -136,6 +136,36 @@ fn a_transient_backlog_spills_in_order_and_a_restart_drops_it() {
 }
 
 #[test]
+fn a_delayed_backlog_leaves_memory_and_a_restart_drops_its_transient_part() {
+    for restarts in [false, true] {
+        let mut pod = Pod::new(settings());
+        pod.declare("durable", durable());
+        pod.declare("temporary", QueueSettings::default());
+        let bodies: Vec<String> = (0..12_000).map(|number| body(number, number % 300)).collect();
+        let is_persistent = |number: usize| number / 3000 % 2 == 1;
+        let due = Some(pod.client.now.after_milliseconds(60_000));
+        for (number, body) in bodies.iter().enumerate() {
+            let make = if is_persistent(number) { persistent } else { publish };
+            let publishes = ["durable", "temporary"].map(|queue| Publish { due, ..make("", queue, body) });
+            assert_eq!(pod.client.publish(&publishes), []);
+        }
+        assert!(pod.used() < LIMIT / 8, "{} bytes", pod.used());
+        maintain(&mut pod.opened, &mut pod.client.now);
+        pod.opened.broker.checkpoint().unwrap();
+        if restarts {
+            pod = pod.restart();
+        }
+        pod.hand.advance(60_000);
+        let mut delivered = pod.drain("durable");
+        delivered.sort();
+        let kept = bodies.iter().enumerate().filter(|(number, _)| !restarts || is_persistent(*number));
+        assert!(delivered.iter().eq(kept.map(|(_, body)| body)), "{} delivered", delivered.len());
+        assert!(restarts || pod.drain("temporary") == bodies);
+        assert_eq!(pod.live_records(), 0);
+    }
+}
+
+#[test]
 fn without_spilling_a_transient_backlog_raises_the_alarm() {
     let mut pod = Pod::new(Settings { spill_transient: false, ..settings() });
     pod.declare("q", QueueSettings::default());

@@ -80,7 +80,7 @@ impl Coordinator {
     ) -> Result<bool, Refusal> {
         let (limit, of_host, of_broker) = {
             let settings = self.runtime.settings();
-            (settings.transaction_bytes, settings.branch_bytes, settings.transaction_memory)
+            (settings.transaction_bytes, settings.branch_bytes, self.runtime.transaction_memory())
         };
         let mut state = cell.state.lock();
         if state.moved_to.is_some() {

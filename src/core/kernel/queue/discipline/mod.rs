@@ -49,8 +49,8 @@ struct Ordered {
     fairshare: Option<Fairshare>,
     groups: Option<Box<Groups>>,
     keys: Option<Box<Keys>>,
-    /// Whether there are priority levels that no page can hold.
-    has_levels: bool,
+    /// Whether the levels are the two that a quorum queue has without asking for them.
+    has_implicit_levels: bool,
 }
 
 /// What must be in memory to select the next message.
@@ -76,13 +76,6 @@ impl Residency {
     }
 }
 
-/// Whether a queue has the two priorities of a quorum queue, whose entries can share pages.
-pub(crate) fn mixes_levels(settings: &QueueSettings) -> bool {
-    settings.kind == QueueKind::Quorum
-        && settings.order == Order::Priority { levels: 2 }
-        && Fairshare::new(settings).is_some()
-}
-
 impl Ordered {
     fn new(settings: &QueueSettings) -> Ordered {
         let default = settings.extensions.as_ref().and_then(|it| it.default_group.as_deref());
@@ -93,7 +86,9 @@ impl Ordered {
                 Order::LastValue { key } => Some(Box::new(Keys::new(key))),
                 Order::Fifo | Order::Priority { .. } => None,
             },
-            has_levels: matches!(settings.order, Order::Priority { levels: 2.. }) && !mixes_levels(settings),
+            has_implicit_levels: settings.kind == QueueKind::Quorum
+                && settings.order == Order::Priority { levels: 2 }
+                && Fairshare::new(settings).is_some(),
         }
     }
 
@@ -189,7 +184,7 @@ impl Discipline {
         match self.0.as_deref() {
             Some(Kind::Stream(stream)) => Residency::Log { budget: stream.budget },
             Some(Kind::Ordered(it)) if it.keys.is_some() => Residency::Messages,
-            Some(Kind::Ordered(it)) if it.has_levels || it.groups.is_some() => Residency::Index,
+            Some(Kind::Ordered(it)) if it.groups.is_some() => Residency::Index,
             None | Some(Kind::Ordered(_)) if !searches => Residency::Front,
             None | Some(Kind::Ordered(_)) | Some(Kind::Fair) => Residency::Index,
         }
@@ -351,7 +346,9 @@ impl Discipline {
             }
             _ if is_lowest => contents.lowest_ready(),
             // These priorities were not asked for, so the oldest message makes room, as in any quorum queue.
-            _ if contents.mixes_levels => contents.oldest_ready_sequence().and_then(|it| contents.find(it)),
+            Some(Kind::Ordered(it)) if it.has_implicit_levels => {
+                contents.oldest_ready_sequence().and_then(|it| contents.find(it))
+            }
             _ => contents.next_ready(),
         }
     }

@@ -77,7 +77,7 @@ pub struct Contents {
     pub(crate) stored_pages: PageList,
     /// The queue has one level in two parts: the first of `levels` is its front, the last is its tail.
     pub(crate) split: bool,
-    /// The queue has two levels, and is never split. See `pages/mixed.rs`.
+    /// The queue has priority levels, and is never split. See `pages/mixed.rs`.
     pub(crate) mixes_levels: bool,
     /// The length that the tail must have before the next page is tried.
     pub(crate) page_from: u32,
@@ -401,6 +401,8 @@ impl Contents {
             if most == 0 {
                 return StopReason::Withheld;
             }
+            let most =
+                if self.has_mixed_pages() { most.min(self.places_before_page(entry_index)) } else { most };
             let level = &mut self.levels[entry_index.level_index];
             let one_only = !level.passed.is_empty() || level.parked() > 0;
             let mut acquired = Volume::default();

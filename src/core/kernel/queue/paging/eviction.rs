@@ -101,6 +101,13 @@ impl Paging<'_> {
         has_more
     }
 
+    /// Like [`Paging::spill`], for all delayed messages.
+    pub fn spill_delayed(&mut self, write: impl FnMut(Sequence, &NewEntry<'_>) -> u64) {
+        if self.residency != Residency::Messages {
+            self.state.contents.spill_delayed(write);
+        }
+    }
+
     /// Gives as many entries as possible to `write` in pages, and frees their memory. `write` returns `None` if it has
     /// failed.
     pub fn page_out(

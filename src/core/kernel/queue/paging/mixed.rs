@@ -1,4 +1,4 @@
-//! Chooses the pages of a queue with two priority levels. `entries/pages/mixed.rs` explains them.
+//! Chooses the pages of a queue with priority levels. `entries/pages/mixed.rs` explains them.
 
 use crate::queue::entries::pages::PAGE_LEAST;
 use crate::queue::entries::saved::{SavedEntry, saved};

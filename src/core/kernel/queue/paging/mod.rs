@@ -102,7 +102,7 @@ impl Paging<'_> {
         let mut stored_page = StoredPage {
             first,
             last,
-            high: entries.iter().filter(|entry| entry.priority > 0).count() as u64,
+            levels: entries.iter().map(|entry| entry.priority).collect(),
             first_expiry: entries
                 .iter()
                 .filter(|_| arrivals.is_none())
@@ -114,16 +114,8 @@ impl Paging<'_> {
         let contents = &mut self.state.contents;
         for entry in entries {
             if let SavedMessage::Stored { length } = entry.message {
-                stored_page.messages += 1;
                 contents.expiring -= u64::from(entry.expires.0 != 0);
-                stored_page.bytes += u64::from(length);
-                let hash = contents.hash_of(entry, length);
-                stored_page.hash = stored_page.hash.wrapping_add(hash);
-                if entry.is_spilled {
-                    let spilled = stored_page.spilled.get_or_insert_default();
-                    spilled.volume.add_one(length);
-                    spilled.hash = spilled.hash.wrapping_add(hash);
-                }
+                stored_page.count(entry, length, contents.hash_of(entry, length));
             }
         }
         stored_page.set_place(place);

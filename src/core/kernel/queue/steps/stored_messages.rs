@@ -9,7 +9,7 @@ use crate::ids::{Sequence, Time};
 use crate::message::MessageView;
 use crate::queue::entries::entry::{Entry, FETCHING, MessageLocation};
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::{DiscardReason, Queue, QueueGone, SavedEntry, SharedWindows, StoredPage, Turn};
+use crate::queue::{DiscardReason, Queue, QueueGone, RunRule, SavedEntry, SharedWindows, StoredPage, Turn};
 use std::num::NonZeroUsize;
 
 impl Queue {
@@ -132,9 +132,9 @@ impl Queue {
 
     /// The pages of delayed entries that should leave memory now. Give them to the store, then call
     /// [`Contents::run_made`](crate::queue::Contents::run_made).
-    pub fn run_to_make(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
+    pub fn run_to_make(&mut self, rule: RunRule) -> Option<Vec<Vec<SavedEntry>>> {
         // Deduplication asks for entries by their sequences.
-        if self.ids.is_used() { None } else { self.state.contents.plan_run() }
+        if self.ids.is_used() { None } else { self.state.contents.plan_run(rule) }
     }
 
     /// Put the entries of a page into memory. With `None` the page cannot be read, and its messages

@@ -99,11 +99,6 @@ impl Node {
         self.process.as_ref().filter(|_| !self.is_paused && !self.is_disk_hung)?.blocked_since
     }
 
-    /// Whether about as little is free as at a disk alarm.
-    pub fn is_disk_full(&self) -> bool {
-        self.disks[0].unused() <= self.volume_bytes / 4
-    }
-
     /// The most heap that the process has used, in bytes.
     pub fn peak_memory(&self) -> u64 {
         self.process.as_ref().map_or(0, |process| HEAP.peak(process.account))

@@ -14,7 +14,7 @@ use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
 use crate::model::Place;
 use crate::queue::{Cause, Leaving, QueueCell, Scratch, conclude, is_due_retry, is_retry, requeue_retries};
-use crate::runtime::{Charge, Holder, MemoryAccount, MemoryLevel, Runtime};
+use crate::runtime::{Charge, Holder, MemoryAccount, MemoryLevel, Runtime, budget};
 use crate::services::Services;
 use crate::store::Store;
 use backlog::{Backlog, Disk};
@@ -33,9 +33,6 @@ mod backlog;
 const WAITING_MOST: usize = 65_536;
 /// The approximate memory of a transfer without its message, including its targets and its source.
 const RECORD_BYTES: usize = size_of::<Departure>() + size_of::<SourceEntry>() + 64;
-
-/// Stored letters are read while those that are ready or in flight take less than one part in this many of the memory limit.
-const READ_SHARE: u64 = 8;
 
 /// Messages that wait for each node, and the disk space of those in flight to groups. Rank: above a queue and a peer.
 #[derive(Default)]
@@ -382,7 +379,7 @@ fn refill_and_send(
     let ready: u64 = linked.iter().map(|(_, backlog)| backlog.ready_bytes()).sum();
     let reading: u64 = linked.iter().map(|(_, backlog)| backlog.reading()).sum();
     let held = ready + reading + disk.in_flight.bytes();
-    let mut budget = (memory.limit() / READ_SHARE).cast_signed() - held.cast_signed();
+    let mut budget = memory.share(budget::DELIVERIES).cast_signed() - held.cast_signed();
     // Stalled places may hold the whole budget. The others then read one at a time, as far as the process has memory.
     if reading == 0 && memory.process().level() < MemoryLevel::High {
         budget = budget.max(1);

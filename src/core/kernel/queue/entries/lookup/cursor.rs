@@ -146,7 +146,7 @@ impl Contents {
             let (pages, place) = (&self.stored_pages, level.find_from(sequence));
             let mut later = pages.range(pages.partition_point(|page| page.last < sequence)..);
             let page = later
-                .find(|page| page.has_level(level.number))
+                .find(|page| page.levels.contains(level.number))
                 .filter(|_| state != EntryState::Unacknowledged && (self.mixes_levels || level_index == 1));
             if let Some(page) = page.filter(|page| place.is_none_or(|it| page.first < level.at(it).sequence))
             {

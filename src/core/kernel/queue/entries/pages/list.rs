@@ -14,8 +14,8 @@ pub(crate) struct PageList(Option<Box<Pages>>);
 struct Pages {
     list: VecDeque<StoredPage>,
     bytes: usize,
-    /// For each of two levels, the number of pages at the front that have no entry of it.
-    without_level: [usize; 2],
+    /// For each level up to the highest that a page has had, the number of pages at the front that have no entry of it.
+    without_level: Vec<usize>,
     released: Option<Box<ReleasedPages>>,
 }
 
@@ -44,7 +44,7 @@ impl PageList {
     }
 
     pub(crate) fn first_of_level(&self, level: u8) -> Option<&StoredPage> {
-        self.get(self.0.as_ref()?.without_level[usize::from(level)])
+        self.get(*self.0.as_ref()?.without_level.get(usize::from(level))?)
     }
 
     /// Adds a page in the order of the sequences.
@@ -52,8 +52,10 @@ impl PageList {
         let at = self.partition_point(|it| it.last < page.first);
         self.make_room(&page).insert(at, page);
         let Some(Pages { list, without_level, .. }) = self.0.as_deref_mut() else { return };
-        for (level, count) in (0..).zip(without_level).filter(|(_, count)| at <= **count) {
-            *count = if list[at].has_level(level) { at } else { *count + 1 };
+        let levels = list[at].levels.iter().next_back().map_or(0, |highest| usize::from(highest) + 1);
+        without_level.resize(levels.max(without_level.len()), list.len() - 1);
+        for (level, count) in (0..=u8::MAX).zip(without_level).filter(|(_, count)| at <= **count) {
+            *count = if list[at].levels.contains(level) { at } else { *count + 1 };
         }
     }
 
@@ -70,9 +72,9 @@ impl PageList {
     pub(crate) fn remove(&mut self, indexes: Range<usize>) -> Vec<StoredPage> {
         let Some(Pages { list, bytes, without_level, .. }) = self.0.as_deref_mut() else { return Vec::new() };
         let removed = list.drain(indexes.clone()).inspect(|page| *bytes -= page.memory()).collect();
-        for (level, count) in (0..).zip(without_level) {
+        for (level, count) in (0..=u8::MAX).zip(without_level) {
             *count -= indexes.end.min(*count).saturating_sub(indexes.start);
-            *count += list.range(*count..).take_while(|page| !page.has_level(level)).count();
+            *count += list.range(*count..).take_while(|page| !page.levels.contains(level)).count();
         }
         removed
     }

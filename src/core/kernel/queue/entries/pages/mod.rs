@@ -5,11 +5,12 @@
 //!   next to be delivered                                                  newest
 //! ```
 //!
-//! A queue has stored pages unless a feature looks beyond its front: priorities, keys, groups, selectors or browsers. A
+//! A queue has stored pages unless a feature looks beyond its front: keys, groups, selectors or browsers. A
 //! queue that grows beyond its memory budget is split ([`Paging::page_to_make`]). Then the store gets the
 //! oldest entries of the tail, and is asked for the first page when the front runs short. So memory stays the
-//! same however long the queue is. `mixed.rs` does the same for the two priorities of a quorum queue.
+//! same however long the queue is. `mixed.rs` does the same for a queue with priorities.
 
+pub(crate) mod level_set;
 pub(crate) mod list;
 mod mixed;
 
@@ -20,6 +21,7 @@ use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::entries::saved::SavedEntry;
 use crate::queue::entries::schedule::runs::PageDelay;
 use crate::queue::entries::volume::Volume;
+use level_set::LevelSet;
 use std::borrow::Cow;
 
 /// The fewest entries in a page.
@@ -40,8 +42,8 @@ pub struct StoredPage {
     pub last: Sequence,
     /// The number of entries.
     pub messages: u64,
-    /// How many of them have the higher of two priority levels.
-    pub high: u64,
+    /// Their priority levels.
+    pub levels: LevelSet,
     /// When the first of them expires. `Time(0)` is never, or unknown in a stored page without this field.
     pub first_expiry: Time,
     /// Bytes of their bodies.
@@ -99,6 +101,18 @@ impl StoredPage {
                 ..*self
             })
         })
+    }
+
+    /// Counts an entry whose message has this size, and whose part in the state hash is `hash`.
+    pub(crate) fn count(&mut self, entry: &SavedEntry, size: u32, hash: u64) {
+        self.messages += 1;
+        self.bytes += u64::from(size);
+        self.hash = self.hash.wrapping_add(hash);
+        if entry.is_spilled {
+            let spilled = self.spilled.get_or_insert_default();
+            spilled.volume.add_one(size);
+            spilled.hash = spilled.hash.wrapping_add(hash);
+        }
     }
 
     pub(crate) fn set_place(&mut self, place: PagePlace) {
@@ -282,10 +296,7 @@ impl Contents {
     /// page.
     pub fn page_moved(&mut self, from: u64, to: PagePlace) -> bool {
         let Some(at) = self.stored_pages.iter().position(|stored_page| stored_page.page == from) else {
-            return self
-                .schedule
-                .as_mut()
-                .is_some_and(|schedule| schedule.runs.page_moved(from, to.page, to.stored));
+            return self.schedule.as_mut().is_some_and(|schedule| schedule.runs.page_moved(from, to));
         };
         self.stored_pages.edit(at..at + 1, |it| it.set_place(to.clone()));
         // A read that is under way gives the old page.

@@ -2,10 +2,10 @@
 //!
 //! A delayed entry has a sequence like any other entry, so checkpoints, compaction and copies identify it in
 //! the same way. It gets a new sequence when it joins the end of the queue. A stored message is not kept in
-//! memory while it waits, unless its queue needs all messages there.
+//! memory while it waits, unless its queue needs all messages there. A transient one is spilled on demand.
 
 pub(crate) mod runs;
-mod spilling;
+pub(crate) mod spilling;
 
 use super::contents::Contents;
 use super::message_memory::{shared_size, to_u32};
@@ -34,6 +34,8 @@ pub(crate) struct Schedule {
     pub(crate) runs: Runs,
     /// The number of entries that have entered memory since the last search for a new run.
     pub(super) unexamined: usize,
+    /// No entry before this one has a message that is only in memory.
+    first_unstored: Option<Sequence>,
     /// This includes the runs.
     pub(super) volume: Volume,
     memory: usize,
@@ -48,6 +50,10 @@ impl Schedule {
         self.volume.add_one(size);
         self.memory += memory_of(&entry);
         self.unexamined += 1;
+        if entry.position == 0 {
+            self.first_unstored =
+                Some(self.first_unstored.map_or(entry.sequence, |it| it.min(entry.sequence)));
+        }
         self.order.extend((!is_reserved).then_some((entry.due, entry.sequence)));
         self.entries.insert(entry.sequence, entry);
     }

@@ -4,7 +4,7 @@
 //! overlap, so a sequence names the only run that can have it. Entries leave a run only with its first page.
 
 use crate::ids::{Sequence, Time};
-use crate::queue::entries::pages::StoredPage;
+use crate::queue::entries::pages::{PagePlace, StoredPage};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What a page of delayed entries has besides the fields of every page.
@@ -116,17 +116,12 @@ impl Runs {
     }
 
     /// See [`Contents::page_moved`](crate::queue::Contents::page_moved).
-    pub(in crate::queue::entries) fn page_moved(
-        &mut self,
-        from: u64,
-        to: u64,
-        stored: Vec<(u64, u64)>,
-    ) -> bool {
+    pub(in crate::queue::entries) fn page_moved(&mut self, from: u64, to: PagePlace) -> bool {
         let Some(page) = self.pages.values_mut().flatten().find(|page| page.page == from) else {
             return false;
         };
         self.memory -= page.memory();
-        (page.page, page.stored) = (to, stored);
+        page.set_place(to);
         self.memory += page.memory();
         true
     }

@@ -4,18 +4,21 @@
 //! its first entry is the next to be activated. A replica, or a recovery, loads the first pages of a run until it has the
 //! entries of a command.
 
-use super::Schedule;
 use super::runs::{PageDelay, StoredRun};
-use crate::command::SequenceRange;
+use super::{Schedule, memory_of};
+use crate::command::{NewEntry, SequenceRange};
 use crate::ids::{Sequence, Time};
+use crate::message::Message;
 use crate::queue::entries::contents::Contents;
-use crate::queue::entries::pages::StoredPage;
+use crate::queue::entries::pages::{PagePlace, StoredPage};
 use crate::queue::entries::saved::{SavedEntry, SavedMessage};
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// The most entries in a run. A queue with a small memory budget has shorter ones.
 const MAX_RUN: usize = 65_536;
 const MIN_RUN: usize = 16;
+/// The fewest entries in a run that is made because memory is short.
+const SHORT_RUN: usize = 256;
 /// For each entry of a run, a queue needs this many bytes of its memory budget.
 const BYTES_PER_ENTRY: usize = 256;
 const PAGES_PER_RUN: usize = 128;
@@ -23,31 +26,48 @@ const MIN_PAGE: usize = 4;
 /// Entries between two runs form a run of their own if they fill this many pages.
 const MIN_PAGES: usize = 4;
 
-/// The number of entries in a run, and in a page.
-fn sizes(budget: usize) -> (usize, usize) {
-    let run = (budget / BYTES_PER_ENTRY).clamp(MIN_RUN, MAX_RUN);
-    (run, (run / PAGES_PER_RUN).max(MIN_PAGE))
+/// When delayed entries leave memory.
+#[derive(Clone, Copy, Debug)]
+pub struct RunRule {
+    /// The bytes that the queue may use while the broker has enough memory.
+    pub budget: usize,
+    /// Whether the delayed messages of all queues take so much memory that a shorter run is made too.
+    pub is_short: bool,
+}
+
+impl RunRule {
+    /// The entries of a run after all others, at least and at most.
+    fn lengths(self) -> (usize, usize) {
+        let most = (self.budget / BYTES_PER_ENTRY).clamp(MIN_RUN, MAX_RUN);
+        (if self.is_short { most.min(SHORT_RUN) } else { most }, most)
+    }
+}
+
+/// The entries in a page of a run. Each page has a description in memory, and each run may have one page loaded.
+fn page_length(run: usize) -> usize {
+    (run / PAGES_PER_RUN).max(run.isqrt()).max(MIN_PAGE)
 }
 
 impl Schedule {
     /// Consecutive entries for a new run, outside the ranges of the others.
-    fn find_run(&self, (run, page): (usize, usize)) -> Option<Vec<SavedEntry>> {
-        let mut after = Sequence(0);
+    fn find_run(&self, (least, most): (usize, usize)) -> Option<Vec<SavedEntry>> {
+        let (mut after, page) = (Sequence(0), page_length(least));
         for next in self.runs.fronts_from(Sequence(0)).map(Some).chain([None]) {
             let end = next.map_or(Unbounded, |next| Excluded(next.first));
-            let mut streak = Vec::new();
+            let needed = if next.is_some() { least.min(MIN_PAGES * page) } else { least };
+            let mut streak: Vec<&SavedEntry> = Vec::new();
             for (_, entry) in self.entries.range((Excluded(after), end)) {
-                match entry.message {
-                    // A recovery lacks a transient entry, and would load a whole run in search of it.
-                    SavedMessage::Here(_) => streak.clear(),
-                    SavedMessage::Stored { .. } if entry.is_spilled => streak.clear(),
-                    SavedMessage::Stored { .. } => streak.push(entry),
-                }
-                if streak.len() == run {
+                // A recovery lacks a transient entry, and would load a whole run of persistent ones in search of it.
+                let is_stored = matches!(entry.message, SavedMessage::Stored { .. });
+                let continues = is_stored && streak.last().is_none_or(|it| it.is_spilled == entry.is_spilled);
+                if streak.len() == most || (!continues && streak.len() >= needed) {
                     break;
+                } else if !continues {
+                    streak.clear();
                 }
+                streak.extend(is_stored.then_some(entry));
             }
-            if streak.len() >= if next.is_some() { run.min(MIN_PAGES * page) } else { run } {
+            if streak.len() >= needed {
                 streak.retain(|entry| self.order.contains(&(entry.due, entry.sequence)));
                 if streak.len() > page {
                     return Some(streak.into_iter().cloned().collect());
@@ -115,41 +135,59 @@ impl Contents {
     }
 
     /// The pages of a run that should leave memory now. Give them to the store, then call [`Contents::run_made`].
-    pub(crate) fn plan_run(&mut self) -> Option<Vec<Vec<SavedEntry>>> {
-        let (schedule, (run, page)) = (self.schedule.as_ref()?, sizes(self.budget?.get()));
-
-        if schedule.unexamined < run.min(MIN_PAGES * page).max(run / 16) {
+    pub(crate) fn plan_run(&mut self, rule: RunRule) -> Option<Vec<Vec<SavedEntry>>> {
+        let (schedule, (least, most)) = (self.budget.and(self.schedule.as_mut())?, rule.lengths());
+        if schedule.unexamined < least.min(MIN_PAGES * page_length(least)).max(least / 16) {
             return None;
         }
-        let Some(mut entries) = schedule.find_run((run, page)) else {
-            self.schedule.as_mut()?.unexamined = 0;
+        let Some(mut entries) = schedule.find_run((least, most)) else {
+            schedule.unexamined = 0;
             return None;
         };
+        let page = page_length(entries.len().max(least));
         entries.sort_by_key(|entry| entry.due);
         entries.chunks_mut(page).for_each(|page| page.sort_unstable_by_key(|entry| entry.sequence));
         Some(entries.chunks(page).map(<[_]>::to_vec).collect())
     }
 
-    /// Removes the entries of [`Queue::run_to_make`] from memory. `places` has the position of each page, and where the
-    /// store has its messages.
-    pub fn run_made(&mut self, pages: &[Vec<SavedEntry>], places: Vec<(u64, Vec<(u64, u64)>)>) {
+    /// Removes the entries of [`Queue::run_to_make`] from memory. `places` says where the store has each page.
+    pub fn run_made(&mut self, pages: &[Vec<SavedEntry>], places: Vec<PagePlace>) {
         let sequences = || pages.iter().flatten().map(|entry| entry.sequence);
         let (Some(first), Some(last)) = (sequences().min(), sequences().max()) else { return };
-        for (entries, (page, stored)) in pages.iter().zip(places) {
+        for (entries, place) in pages.iter().zip(places) {
             let first_due = entries.iter().map(|entry| entry.due).min().unwrap_or_default();
-            self.add_run_page(StoredPage {
-                first,
-                last,
-                messages: entries.len() as u64,
-                bytes: entries.iter().map(|entry| u64::from(self.size_of_saved(entry))).sum(),
-                hash: entries.iter().map(|entry| self.hash_of_delayed(entry)).fold(0, u64::wrapping_add),
-                page,
-                stored,
-                delay: Some(PageDelay { first_due, suspect_until: Time(0) }),
-                ..StoredPage::default()
-            });
+            let delay = Some(PageDelay { first_due, suspect_until: Time(0) });
+            let mut page = StoredPage { first, last, delay, ..StoredPage::default() };
+            entries.iter().for_each(|it| page.count(it, self.size_of_saved(it), self.hash_of_delayed(it)));
+            page.set_place(place);
+            self.add_run_page(page);
             entries.iter().for_each(|entry| drop(self.take_delayed(entry.sequence)));
         }
+    }
+
+    /// Gives the delayed messages that are only in memory to `write`, until it returns the position 0, and frees them.
+    pub(crate) fn spill_delayed(&mut self, mut write: impl FnMut(Sequence, &NewEntry<'_>) -> u64) {
+        let Some(mut schedule) = self.schedule.take_if(|it| it.first_unstored.is_some()) else { return };
+        let first = schedule.first_unstored.take().unwrap_or(Sequence(0));
+        for (sequence, entry) in schedule.entries.range_mut(first..).filter(|(_, it)| it.position == 0) {
+            let SavedEntry { message: SavedMessage::Here(message), expires, due, priority, .. } = &*entry
+            else {
+                continue;
+            };
+            let (message, length) = (Message::view(message), self.size_of_saved(entry));
+            let position =
+                write(*sequence, &NewEntry { message, expires: *expires, due: *due, priority: *priority });
+            if position == 0 {
+                schedule.first_unstored = Some(*sequence);
+                break;
+            }
+            schedule.memory -= memory_of(entry);
+            (entry.position, entry.is_spilled, entry.message) =
+                (position, true, SavedMessage::Stored { length });
+            schedule.memory += memory_of(entry);
+            schedule.unexamined += 1;
+        }
+        self.schedule = Some(schedule);
     }
 
     /// Loads pages until the delayed entries among these are in memory. With `removes`, a run that lies wholly in one

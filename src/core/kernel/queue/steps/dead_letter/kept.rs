@@ -169,6 +169,7 @@ impl Queue {
             return;
         }
         let (mut bytes, mut read, mut loading) = (0, 0, Vec::new());
+        let mut lacks_memory = false;
         let max_read = turn.effects.allowance.read_ahead.saturating_mul(READS_PER_ATTEMPT);
         for _ in 0..STEP_LIMIT {
             let Some(letter) = self.kept_letters.pop_if(|_| bytes < BYTES_ON_THE_WAY && read < max_read)
@@ -182,13 +183,17 @@ impl Queue {
             if contents.message(entry_index).is_some() {
                 turn.effects.dead_letters.extend(self.rebuild_kept_letter(letter, turn.now));
             } else {
-                contents.fetch_one(entry_index, turn.effects);
+                lacks_memory |= !contents.fetch_one(entry_index, turn.effects) && loading.is_empty();
                 read += size as usize + FETCH_COST;
                 loading.push(letter);
             }
         }
         // Letters whose messages are being read come first, so that no further ones are read meanwhile.
         let kept = self.kept_letters.0.get_or_insert_default();
+        if lacks_memory {
+            // The queue is offered memory at some later moment, which a pause would miss.
+            kept.retry_at = turn.now;
+        }
         loading.into_iter().rev().for_each(|letter| kept.letters.push_front(letter));
     }
 

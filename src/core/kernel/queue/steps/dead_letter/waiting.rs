@@ -5,13 +5,13 @@
 //! leaves memory, and the letter is built again when the target is back.
 
 use super::to_alternate;
-use crate::command::CommandLog;
+use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
 use crate::ids::{Sequence, Time};
 use crate::message::{DeathReason, Message};
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::{LEAVING, REDELIVERED, SET_ASIDE, TO_ALTERNATE};
 use crate::queue::features::holding::released;
-use crate::queue::{Contents, Queue, QueueGone, SharedWindows, Turn};
+use crate::queue::{Contents, DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 use std::sync::Arc;
 
 /// The result of [`Queue::rebuild_dead_letter`].
@@ -65,14 +65,41 @@ impl Queue {
     /// Like [`Queue::set_dead_letter_aside`], but the letter still counts against the limit of letters in flight.
     pub fn unload_dead_letter(&mut self, sequence: Sequence) -> bool {
         let Some(entry_index) = self.state.contents.find_leaving(sequence) else { return false };
-        // The letters of an auto-delete queue have to outlive it.
-        let may_unload = !self.discipline.needs_messages() && !self.settings.auto_delete;
+        let may_unload = !self.discipline.needs_messages() && self.can_rebuild_letters();
         let contents = &mut self.state.contents;
         let unloads = may_unload && contents.at(entry_index).position != 0;
         if unloads {
             contents.leave_to_store(entry_index);
         }
         unloads
+    }
+
+    /// Whether a letter may wait without its body. The letters of an auto-delete queue have to outlive it.
+    #[must_use]
+    pub fn can_rebuild_letters(&self) -> bool {
+        !self.settings.auto_delete
+    }
+
+    /// Drops the entries of letters that wait, as a purge does. The caller has dropped the letters.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn purge_letters<L: CommandLog, W>(
+        &mut self,
+        sequences: &[Sequence],
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<u64, QueueGone> {
+        self.check_usable()?;
+        let mut ids = Vec::new();
+        let leaving = sequences.iter().filter(|it| self.state.contents.find_leaving(**it).is_some());
+        leaving.for_each(|sequence| push_sequence(&mut ids, *sequence));
+        let purged = count_of(&ids);
+        if purged > 0 {
+            self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
+        }
+        self.counters.purged += purged;
+        turn.effects.discard(DiscardReason::Purged, purged);
+        Ok(purged)
     }
 
     /// Whether [`Queue::requeue_letters`] may be used. A group or a key may have moved on to a later message.

@@ -1,4 +1,4 @@
-//! A quorum queue with two priorities behaves the same with and without pages.
+//! A queue with priorities behaves the same with and without pages.
 
 use super::harness::*;
 use super::stored::{Stored, entries_in_memory};
@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// This many messages, of which every nth has the high priority.
+    /// This many messages, of which every nth has the highest priority. If n is odd, those in between have other ones.
     Publish(usize, usize),
     /// Settles the newest delivery this many times, so that older ones stay unsettled.
     Settle(usize, Outcome),
@@ -44,13 +44,17 @@ fn settings() -> QueueSettings {
     }
 }
 
+fn with_ten_levels() -> QueueSettings {
+    QueueSettings { order: Order::Priority { levels: 10 }, ..QueueSettings::default() }
+}
+
 /// Returns the bodies that were delivered.
-fn apply(world: &mut Stored, op: &Op) -> Vec<String> {
+fn apply(world: &mut Stored, settings: &QueueSettings, op: &Op) -> Vec<String> {
     let (mut delivered, next) = (Vec::new(), world.bench.queue.next_sequence());
     match *op {
         Op::Publish(count, nth) => {
             for number in (next.0 as usize..).take(count) {
-                let priority = if number % nth == 0 { 9 } else { 0 };
+                let priority = if number % nth == 0 { 9 } else { (nth % 2 * number / 7 % 5) as u8 };
                 world.admit(&mut [NewEntry { priority, ..entry(&number.to_string()) }], Source::Client);
             }
         }
@@ -82,8 +86,7 @@ fn apply(world: &mut Stored, op: &Op) -> Vec<String> {
             delivered.sort();
         }
         Op::Restore => {
-            let mut queue =
-                Queue::new(QueueId(7), "q".into(), &settings(), &Limits::default(), READERS, START);
+            let mut queue = Queue::new(QueueId(7), "q".into(), settings, &Limits::default(), READERS, START);
             queue.set_memory_budget(1);
             world
                 .replica
@@ -119,18 +122,26 @@ fn walk(world: &Stored) -> Vec<Sequence> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn pages_change_neither_the_order_nor_the_state(ops in prop::collection::vec(op(), 1..30), is_late: bool) {
-        // A classic queue keeps all entries of its levels in memory.
-        let [mut paged, mut whole] = [QueueKind::Quorum, QueueKind::Classic].map(|kind| {
-            let mut world = Stored::new(&QueueSettings { kind, ..settings() }, &Limits::default(), is_late);
-            world.bench.attach_with(1, &acking(5), u32::MAX, false).unwrap();
+    fn pages_change_neither_the_order_nor_the_state(
+        ops in prop::collection::vec(op(), 1..30),
+        is_late: bool,
+        is_strict: bool,
+        window in prop_oneof![Just(5), Just(60)],
+    ) {
+        let of_paged = if is_strict { with_ten_levels() } else { settings() };
+        // A queue with groups keeps all entries in memory, and no message has this header.
+        let of_whole = QueueSettings { group_header: Some("group".into()), ..of_paged.clone() };
+        let [mut paged, mut whole] = [&of_paged, &of_whole].map(|settings| {
+            let mut world = Stored::new(settings, &Limits::default(), is_late);
+            world.bench.attach_with(1, &acking(window), u32::MAX, false).unwrap();
             world
         });
         for op in &ops {
-            prop_assert_eq!(apply(&mut paged, op), apply(&mut whole, op));
+            prop_assert_eq!(apply(&mut paged, &of_paged, op), apply(&mut whole, &of_whole, op));
+            prop_assert_eq!(whole.bench.queue.contents().stored_pages().count(), 0);
             prop_assert_eq!(walk(&paged), walk(&whole));
             let hashes = [&paged.bench.queue, &paged.replica].map(Queue::state_hash);
             prop_assert_eq!(hashes, [whole.bench.queue.state_hash(); 2]);
@@ -141,17 +152,18 @@ proptest! {
 
 #[test]
 fn few_entries_are_in_memory_while_a_long_queue_fills_and_drains() {
-    for nth in [1, 2, 7, 300, 100_000] {
-        let mut world = Stored::new(&settings(), &Limits::default(), true);
+    let of_two = [1, 2, 7, 300, 100_000].map(|nth| (settings(), nth));
+    for (settings, nth) in of_two.into_iter().chain([7, 301].map(|nth| (with_ten_levels(), nth))) {
+        let mut world = Stored::new(&settings, &Limits::default(), true);
         world.bench.queue.set_memory_budget(256 << 10);
         world.replica.set_memory_budget(300 << 10);
-        apply(&mut world, &Op::Publish(10_000, nth));
+        apply(&mut world, &settings, &Op::Publish(10_000, nth));
         world.bench.attach_with(1, &acking(5), u32::MAX, false).unwrap();
         world.run();
         for _ in 0..100 {
             let counts = [&world.bench.queue, &world.replica].map(entries_in_memory);
             assert!(counts.iter().all(|count| *count < 1000), "{counts:?} if every {nth}th is high");
-            apply(&mut world, &Op::Settle(100, Outcome::Accepted));
+            apply(&mut world, &settings, &Op::Settle(100, Outcome::Accepted));
         }
         assert_eq!(world.bench.queue.depth().messages, 0);
     }
@@ -160,7 +172,7 @@ fn few_entries_are_in_memory_while_a_long_queue_fills_and_drains() {
 #[test]
 fn the_oldest_messages_make_room_and_each_level_expires_in_order() {
     let mut world = Stored::new(&settings(), &Limits::default(), true);
-    apply(&mut world, &Op::Publish(600, 3));
+    apply(&mut world, &settings(), &Op::Publish(600, 3));
     let limits =
         Limits { dead_letter_exchange: Some(String::new()), max_messages: Some(400), ..Limits::default() };
     world.reconfigure(&limits);
