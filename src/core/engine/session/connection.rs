@@ -8,7 +8,6 @@ use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::outbox::TakenEvents;
 use crate::runtime::{Charge, MemoryLevel, NEVER, audit};
-use crate::session::arriving::Arriving;
 use crate::session::caller::Caller;
 use crate::session::consume::get::WaitingGets;
 use crate::session::consume::held_requeues::HeldRequeues;
@@ -17,7 +16,8 @@ use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::declarations::Declared;
 use crate::session::dispatcher::Dispatcher;
 use crate::session::login::Login;
-use crate::session::permits::{Permits, SocketPermit};
+use crate::session::memory::arriving::Arriving;
+use crate::session::memory::permits::Permits;
 use crate::session::publish::Publisher;
 use crate::session::publish::routing::RouteFilter;
 use crate::session::queries::Queries;
@@ -50,7 +50,7 @@ pub struct Connection {
     /// The state of a SCRAM login that is in progress.
     pub(super) login: Option<Box<Login>>,
     pub(super) sessions: SessionTable,
-    permits: Permits,
+    pub(super) permits: Permits,
     pub(super) declared: Declared,
     pub(super) publisher: Publisher,
     pub(super) arriving: Arriving,
@@ -59,7 +59,7 @@ pub struct Connection {
     pub(super) waiting_gets: WaitingGets,
     pub(super) taken: TakenEvents,
     /// The encoded deliveries that the socket has not accepted yet.
-    unwritten: Charge,
+    pub(super) unwritten: Charge,
     /// Whether an event has reported the opening of the connection.
     is_announced: bool,
     has_ended: bool,
@@ -176,78 +176,6 @@ impl Connection {
         if held.is_waiting() {
             held.release(&self.caller, events);
         }
-    }
-
-    /// Records how many bytes of incomplete messages the adapter and its read buffer hold. They count as message memory.
-    ///
-    /// While all connections together exceed their share of memory, [`Connection::poll_caught_up`] lets only one at a
-    /// time finish a large message.
-    pub fn holds_incomplete(&mut self, bytes: u64) {
-        self.arriving.set(&self.caller, bytes);
-    }
-
-    /// Whether the client has stopped in the middle of a large message. `has_input` is asked only if there is such a
-    /// message. Do not read a silent connection, and do not let it wait in [`Connection::poll_caught_up`], where it would
-    /// take the turn of a client that has something to send.
-    #[inline]
-    pub fn is_client_silent(&mut self, has_input: impl FnOnce() -> bool, now: Time) -> bool {
-        self.arriving.is_silent(&self.caller, has_input, now)
-    }
-
-    /// Whether the connection may keep a read buffer of this size until its next turn. 0 returns the permit.
-    #[inline]
-    pub fn may_keep_read_buffer(&mut self, bytes: usize) -> bool {
-        self.permits.cover_read_buffer(&self.caller, bytes as u64)
-    }
-
-    /// An empty permit for the buffers of the connection's socket.
-    #[must_use]
-    pub fn socket_permit(&self) -> SocketPermit {
-        SocketPermit::new(&self.caller)
-    }
-
-    /// Takes permits for the adapter's links, which include its consumers. The connection is closed if there are none.
-    pub fn count_links(&mut self, links: usize) {
-        self.permits.sending_links = links.saturating_sub(self.subscriptions.len());
-        self.update_permits();
-    }
-
-    /// Takes the permit for one more consumer.
-    pub(super) fn permit_consumer(&mut self) -> Result<(), Refusal> {
-        self.permits.cover(&self.caller, self.sessions.len(), self.subscriptions.len() + 1)
-    }
-
-    /// Makes the permits match what the connection has. Opening a channel has no refusal of its own in most protocols,
-    /// so the connection is closed if it has too much.
-    pub(super) fn update_permits(&mut self) {
-        let (channels, consumers) = (self.sessions.len(), self.subscriptions.len());
-        if self.permits.cover(&self.caller, channels, consumers).is_err() {
-            let links = consumers + self.permits.sending_links;
-            let text = format!(
-                "the broker has no memory for further channels or links; this connection has {channels} channels, \
-                 and {links} links or consumers"
-            );
-            self.caller.outbox().send_urgently(Event::Close { reason: CloseReason::Memory(text) });
-        }
-    }
-
-    /// The most bytes to read from the socket at a time, if memory or disk space is so scarce that this is limited.
-    #[inline]
-    #[must_use]
-    pub fn read_limit(&self) -> Option<usize> {
-        self.arriving.read_limit(&self.caller, self.publisher.disk_room().is_scarce(&self.caller))
-    }
-
-    /// Records how many bytes of output wait for the socket. They count against the share of deliveries.
-    #[inline]
-    pub fn holds_output(&mut self, bytes: usize) {
-        self.unwritten.set_for_output(self.caller.outbox().account(), bytes as u64);
-    }
-
-    /// Whether the broker has memory to keep this session handle without a connection.
-    #[must_use]
-    pub fn can_be_kept(&self) -> bool {
-        self.arriving.fits_replay_share(&self.caller)
     }
 
     /// Counts bytes that were read from the socket.

@@ -2,15 +2,15 @@
 //!
 //! - `connection`, `requests`: the interface of a connection, which delegates to the parts below
 //! - `caller`, `role`, `login`: who uses the connection, and with which rights
-//! - `table`, `permits`: the open sessions, and the memory that they may take
+//! - `table`: the open sessions
+//! - `memory`: what a connection holds, and its permits
 //! - `publish`, `consume`, `transactions`: messages
 //! - `declarations`, `queries`: exchanges, queues and bindings
-//! - `output`, `arriving`: deliveries that are being sent, and messages that are still being received
+//! - `output`: deliveries that are being sent
 //! - `dispatcher`: the interface through which a cluster takes over requests
 //! - `internal`: messages that the broker itself publishes
 
 mod access_watch;
-mod arriving;
 mod caller;
 mod connection;
 mod consume;
@@ -18,8 +18,8 @@ mod declarations;
 mod dispatcher;
 pub(crate) mod internal;
 mod login;
+mod memory;
 mod output;
-mod permits;
 mod publish;
 mod queries;
 mod requests;
@@ -34,7 +34,7 @@ pub use connection::Connection;
 pub(crate) use consume::subscriptions::Consumer;
 pub(crate) use declarations::Effect;
 pub(crate) use dispatcher::{Dispatcher, LocalDispatcher, Requester};
-pub use permits::SocketPermit;
+pub use memory::permits::SocketPermit;
 pub(crate) use publish::RoutedTargets;
 pub(crate) use publish::batch::{Batch, UNNAMED_SESSION};
 pub use publish::routing::RouteFilter;
@@ -94,9 +94,9 @@ impl Sessions {
     ) -> Result<Connection, Refusal> {
         let services = &self.services;
         let opened =
-            services.runtime().check_memory(Holder::Connections, permits::CONNECTION_BYTES).and_then(|()| {
-                services.connections().open(endpoints, transport, now, services.settings().connections)
-            });
+            services.runtime().check_memory(Holder::Connections, memory::permits::CONNECTION_BYTES).and_then(
+                |()| services.connections().open(endpoints, transport, now, services.settings().connections),
+            );
         let entry = opened.inspect_err(|_| services.counters().add(Counter::ConnectionsRefused, 1))?;
         services.counters().add(Counter::ConnectionsOpened, 1);
         if let Some(reason) = services.runtime().pressure().reason() {

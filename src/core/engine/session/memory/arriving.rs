@@ -22,7 +22,7 @@ const FRAMING_BYTES: u64 = 1 << 10;
 
 /// The bytes of incomplete messages that a connection holds.
 #[derive(Debug, Default)]
-pub(super) struct Arriving {
+pub(in crate::session) struct Arriving {
     bytes: u64,
     ticket: Option<Ticket>,
     is_silent: bool,
@@ -58,7 +58,7 @@ const SMALL_REPLAY_BYTES: u64 = 4 << 10;
 impl Arriving {
     /// See [`Connection::holds_incomplete`](crate::Connection::holds_incomplete).
     #[inline]
-    pub(super) fn set(&mut self, caller: &Caller, bytes: u64) {
+    pub(in crate::session) fn set(&mut self, caller: &Caller, bytes: u64) {
         let before = std::mem::replace(&mut self.bytes, bytes);
         if bytes == before {
             return;
@@ -82,7 +82,7 @@ impl Arriving {
     }
 
     /// Whether a session handle keeps almost nothing for its resumption, or the others keep less than their share.
-    pub(super) fn fits_replay_share(&self, caller: &Caller) -> bool {
+    pub(in crate::session) fn fits_replay_share(&self, caller: &Caller) -> bool {
         let memory = caller.services.runtime().memory();
         let others = memory.account(Holder::SessionReplay).bytes().saturating_sub(self.bytes);
         self.bytes <= SMALL_REPLAY_BYTES || others < memory.share(budget::DELIVERIES)
@@ -90,14 +90,19 @@ impl Arriving {
 
     /// See [`Connection::read_limit`](crate::Connection::read_limit).
     #[inline]
-    pub(super) fn read_limit(&self, caller: &Caller, is_disk_scarce: bool) -> Option<usize> {
+    pub(in crate::session) fn read_limit(&self, caller: &Caller, is_disk_scarce: bool) -> Option<usize> {
         ((is_disk_scarce || is_scarce(caller.services.runtime())) && self.bytes < MEDIUM_BYTES)
             .then_some(SCARCE_BYTES)
     }
 
     /// See [`Connection::is_client_silent`](crate::Connection::is_client_silent).
     #[inline]
-    pub(super) fn is_silent(&mut self, caller: &Caller, has_input: impl FnOnce() -> bool, now: Time) -> bool {
+    pub(in crate::session) fn is_silent(
+        &mut self,
+        caller: &Caller,
+        has_input: impl FnOnce() -> bool,
+        now: Time,
+    ) -> bool {
         let is_silent = self.bytes >= SCARCE_BYTES as u64 && !has_input();
         if is_silent != self.is_silent {
             self.change_silence(caller, is_silent, now);
@@ -108,17 +113,14 @@ impl Arriving {
     fn change_silence(&mut self, caller: &Caller, is_silent: bool, now: Time) {
         self.is_silent = is_silent;
         caller.entry.holdings.silent_since.store(if is_silent { now.0 } else { 0 }, Ordering::Relaxed);
-        let memory = caller.services.runtime().memory();
-        if let Some(ticket) = self.ticket.filter(|_| is_silent && self.bytes < MEDIUM_BYTES)
-            && memory.account(Holder::Arriving).bytes() < memory.arriving_most() / 4 * 3
-        {
+        if let Some(ticket) = self.ticket.filter(|_| is_silent && self.bytes < MEDIUM_BYTES) {
             caller.services.connections().large_senders.note_silence(ticket, now);
         }
     }
 
     /// Ready when the connection may send more of its message.
     #[inline]
-    pub(super) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
+    pub(in crate::session) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
         let is_small = self.bytes < SCARCE_BYTES as u64
             || (self.bytes <= LARGE_MESSAGE.into()
                 && self.ticket.is_none()

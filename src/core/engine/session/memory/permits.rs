@@ -6,7 +6,7 @@ use fairlead_kernel::Refusal;
 use std::sync::atomic::Ordering;
 
 /// About what an idle connection takes, including [`INCLUDED_BYTES`] as far as most clients use them.
-pub(super) const CONNECTION_BYTES: u64 = 10 << 10;
+pub(in crate::session) const CONNECTION_BYTES: u64 = 10 << 10;
 /// A connection may have this much in channels, links and consumers however much the others have.
 const INCLUDED_BYTES: u64 = 8 << 10;
 const CHANNEL_BYTES: u64 = 512;
@@ -14,17 +14,17 @@ const CHANNEL_BYTES: u64 = 512;
 const LINK_BYTES: u64 = 1 << 10;
 
 #[derive(Debug, Default)]
-pub(super) struct Permits {
+pub(in crate::session) struct Permits {
     /// Empty unless the connection has a socket.
     _connection: Charge,
     channels: Charge,
     read_buffer: Charge,
     /// See [`Connection::count_links`](crate::Connection::count_links).
-    pub(super) sending_links: usize,
+    pub(in crate::session) sending_links: usize,
 }
 
 impl Permits {
-    pub(super) fn new(caller: &Caller) -> Permits {
+    pub(in crate::session) fn new(caller: &Caller) -> Permits {
         let mut connection = Charge::default();
         if caller.role.is_client() {
             connection.set_exactly(
@@ -37,7 +37,7 @@ impl Permits {
 
     /// See [`Connection::may_keep_read_buffer`](crate::Connection::may_keep_read_buffer).
     #[inline]
-    pub(super) fn cover_read_buffer(&mut self, caller: &Caller, bytes: u64) -> bool {
+    pub(in crate::session) fn cover_read_buffer(&mut self, caller: &Caller, bytes: u64) -> bool {
         let memory = caller.services.runtime().memory();
         let (account, added) =
             (memory.account(Holder::ReadBuffers), bytes.saturating_sub(self.read_buffer.bytes()));
@@ -47,7 +47,7 @@ impl Permits {
     }
 
     /// Takes or returns permits, so that they cover these numbers of channels and consumers.
-    pub(super) fn cover(
+    pub(in crate::session) fn cover(
         &mut self,
         caller: &Caller,
         channels: usize,
@@ -73,7 +73,7 @@ pub struct SocketPermit {
 }
 
 impl SocketPermit {
-    pub(super) fn new(caller: &Caller) -> SocketPermit {
+    pub(in crate::session) fn new(caller: &Caller) -> SocketPermit {
         let memory = caller.services.runtime().memory();
         let account = memory.account(Holder::Sockets).clone();
         SocketPermit { account, share: memory.share(budget::SOCKETS), charge: Charge::default() }
