@@ -13,6 +13,8 @@ const LASTING: u64 = 10_000;
 /// Milliseconds of silence after which a message counts as abandoned. TCP can take many seconds to repeat a segment that a
 /// full buffer has dropped.
 const ABANDONED_AFTER: u64 = 30_000;
+/// Milliseconds of silence after which a sender is closed before those that still send.
+const STALLED_AFTER: u64 = 1000;
 /// Milliseconds between two searches for stalled connections.
 const SEARCH_INTERVAL: u64 = 250;
 
@@ -34,14 +36,14 @@ impl Holdings {
         self.incomplete.load(Ordering::Relaxed)
     }
 
+    fn is_silent_for(&self, milliseconds: u64, now: Time) -> bool {
+        let since = self.silent_since.load(Ordering::Relaxed);
+        since != 0 && Time(since).after_milliseconds(milliseconds) <= now
+    }
+
     /// The bytes of a message that its client does not finish.
     fn abandoned(&self, now: Time) -> u64 {
-        let since = self.silent_since.load(Ordering::Relaxed);
-        if since != 0 && Time(since).after_milliseconds(ABANDONED_AFTER) <= now {
-            self.incomplete()
-        } else {
-            0
-        }
+        if self.is_silent_for(ABANDONED_AFTER, now) { self.incomplete() } else { 0 }
     }
 
     fn largest_part(&self) -> (u64, &'static str) {
@@ -95,11 +97,12 @@ impl Connections {
     /// Call this when incomplete messages have more than `most` bytes. It closes the connection with the largest part, so
     /// that one stalled large message cannot get the small ones of others refused.
     #[cold]
-    pub(crate) fn close_largest_sender(&self, most: u64) {
+    pub(crate) fn close_largest_sender(&self, most: u64, now: Time) {
         let _one_at_a_time = self.reclaiming.lock();
         let senders = self.ranked(Holdings::incomplete);
         if senders.iter().map(|(bytes, _)| bytes).sum::<u64>() > most {
-            senders[0].1.close_for_memory(format!(
+            let stalled = senders.iter().find(|(_, entry)| entry.holdings.is_silent_for(STALLED_AFTER, now));
+            stalled.unwrap_or(&senders[0]).1.close_for_memory(format!(
                 "incomplete messages of all connections hold more than {most} bytes; publish again later"
             ));
         }

@@ -105,7 +105,8 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     async fn linger(&mut self) -> io::Result<()> {
         self.broker.deletions_known().await;
         while self.output.pending() > 0 {
-            let count = poll_fn(|context| self.stream.poll_write_output(context, &self.output)).await?;
+            let now = self.broker.clock().now();
+            let count = poll_fn(|context| self.stream.poll_write_output(context, &self.output, now)).await?;
             self.output.advance(count, 0);
         }
         self.stream.flush().await?;

@@ -341,7 +341,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         self.lost_at = self.lost_at.map(|_| now.after(LAST_INPUT));
         self.poller.read(now);
         self.turn_bytes += count;
-        self.stream.note_read(count);
+        self.stream.note_read(count, now);
         self.engine.note_input(count as u64);
         if !self.driver.adapter.is_authenticated() {
             match self.unknown_allowance.checked_sub(count) {
@@ -447,7 +447,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             return Ok(false);
         }
         let unsent = self.stream.unsent();
-        let Poll::Ready(written) = self.stream.poll_write_output(context, &self.output) else {
+        let Poll::Ready(written) = self.stream.poll_write_output(context, &self.output, now) else {
             if self.stream.unsent() < unsent {
                 // The peer has read a part of what TLS holds of the last write.
                 (self.last_written, self.unread_since) = (now, None);

@@ -4,10 +4,12 @@
 //! One that is busy gets more, as far as its permit reaches.
 
 use fairlead_engine::SocketPermit;
+use fairlead_kernel::Time;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 use std::io;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -17,6 +19,8 @@ const LEAST: usize = 16 << 10;
 const USUAL: usize = 128 << 10;
 /// The most bytes that the broker asks for in each direction.
 const MOST: usize = 4 << 20;
+/// A buffer that takes longer than this to fill does not limit its client, and leaves the share to faster ones.
+const LONGEST_ROUND_TRIP: Duration = Duration::from_millis(400);
 
 #[derive(Debug)]
 pub(crate) struct Buffers {
@@ -35,24 +39,24 @@ struct Buffer {
     size: usize,
     /// The bytes that have passed since the size was last considered.
     passed: usize,
+    since: Time,
 }
 
 impl Buffer {
-    /// Returns whether so many bytes have passed that the buffer may be too small.
+    /// Once as many bytes have passed as the buffer holds, returns whether that was so fast that it may be too small.
     #[inline]
-    fn is_busy_after(&mut self, bytes: usize) -> bool {
+    fn note(&mut self, bytes: usize, now: Time) -> Option<bool> {
         self.passed += bytes;
-        let is_busy = self.passed >= self.size;
-        if is_busy {
+        (self.passed >= self.size).then(|| {
             self.passed = 0;
-        }
-        is_busy
+            now.since(std::mem::replace(&mut self.since, now)) <= LONGEST_ROUND_TRIP
+        })
     }
 }
 
 impl Buffers {
     pub(crate) fn new(socket: &TcpStream, permit: SocketPermit) -> Buffers {
-        let (receive, send) = (Buffer { size: USUAL, passed: 0 }, Buffer::default());
+        let (receive, send) = (Buffer { size: USUAL, ..Buffer::default() }, Buffer::default());
         let mut buffers = Buffers { permit, receive, send, is_fixed: false, unchecked: 0 };
         if buffers.permit.is_scarce() {
             buffers.fix_receive(socket, LEAST);
@@ -64,16 +68,16 @@ impl Buffers {
     }
 
     #[inline]
-    pub(crate) fn note_read(&mut self, socket: &TcpStream, bytes: usize) {
-        if self.receive.is_busy_after(bytes) {
-            self.grow_receive(socket);
+    pub(crate) fn note_read(&mut self, socket: &TcpStream, bytes: usize, now: Time) {
+        if let Some(is_fast) = self.receive.note(bytes, now) {
+            self.grow_receive(socket, is_fast);
         }
     }
 
     #[inline]
-    pub(crate) fn note_written(&mut self, socket: &TcpStream, bytes: usize) {
+    pub(crate) fn note_written(&mut self, socket: &TcpStream, bytes: usize, now: Time) {
         self.unchecked += bytes;
-        if self.send.is_busy_after(bytes) && self.may_double(self.send.size) {
+        if self.send.note(bytes, now) == Some(true) && self.may_double(self.send.size) {
             self.set_send(socket, 2 * self.send.size);
         }
     }
@@ -121,14 +125,14 @@ impl Buffers {
         size < MOST && size as u64 <= self.permit.room()
     }
 
-    fn grow_receive(&mut self, socket: &TcpStream) {
+    fn grow_receive(&mut self, socket: &TcpStream, is_fast: bool) {
         if !self.is_fixed {
             // The kernel enlarges the buffer only after reads, so this follows it closely.
             self.read_receive_size(socket);
             if self.receive.size as u64 > self.permit.room() {
                 self.fix_receive(socket, self.receive.size);
             }
-        } else if self.may_double(self.receive.size) {
+        } else if is_fast && self.may_double(self.receive.size) {
             self.fix_receive(socket, 2 * self.receive.size);
         }
     }

@@ -9,6 +9,7 @@ mod websocket;
 
 use buffers::Buffers;
 use fairlead_engine::SocketPermit;
+use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;
 use fairlead_tls::Stream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -90,9 +91,9 @@ impl Socket {
 
     /// Lets the receive buffer grow after these bytes were read.
     #[inline]
-    pub(crate) fn note_read(&mut self, bytes: usize) {
+    pub(crate) fn note_read(&mut self, bytes: usize, now: Time) {
         if let Some((buffers, socket)) = self.buffers() {
-            buffers.note_read(socket, bytes);
+            buffers.note_read(socket, bytes, now);
         }
     }
 
@@ -162,6 +163,7 @@ impl Socket {
         &mut self,
         context: &mut Context<'_>,
         output: &Output,
+        now: Time,
     ) -> Poll<io::Result<usize>> {
         let room = match self.buffers() {
             Some((buffers, socket)) => ready!(buffers.poll_room(socket, context))?,
@@ -169,7 +171,7 @@ impl Socket {
         };
         let written = ready!(self.poll_write_within(context, output, room))?;
         if let Some((buffers, socket)) = self.buffers() {
-            buffers.note_written(socket, written);
+            buffers.note_written(socket, written, now);
         }
         Poll::Ready(Ok(written))
     }

@@ -72,7 +72,7 @@ impl Arriving {
         caller.entry.holdings.incomplete.store(bytes, Ordering::Relaxed);
         let most = runtime.memory().arriving_most();
         if bytes > before && runtime.memory().account(Holder::Arriving).bytes() > most {
-            connections.close_largest_sender(most);
+            connections.close_largest_sender(most, caller.services.clock().now());
         }
         if bytes == 0 || bytes + FRAMING_BYTES < before {
             connections.large_senders.leave(&mut self.ticket);
