@@ -10,13 +10,13 @@ from support.delays import DELAY, HOUR, send
 from support.steps import closed_later, depth
 from support.waiting import until
 
-MEMORY = {"page_out_above": "16 MiB", "stop_publishers_above": "32 MiB"}
+MEMORY = {"page_out_above": "16 MiB", "stop_publishers_above": "32 MiB", "spill_transient": False}
 NO_MEMORY = "PRECONDITION_FAILED - cannot publish: delayed messages use all of their share of the broker's memory (8388608 bytes)"
 LOCAL = {"x-quorum-initial-group-size": 1}
 
 
 def use_up_the_memory_for_delays(node):
-    """Only transient messages in a local queue keep their bodies in memory."""
+    """Only transient messages in a local queue keep their bodies in memory, and only if they may not go to disk."""
     channel = node.channel()
     channel.queue_declare("large")
     with pytest.raises(pika.exceptions.NackError):
@@ -55,6 +55,14 @@ def test_on_a_single_broker(make_node):
 
     found = until(summaries, "the findings", pause=0.2)
     assert ["share of the broker's memory" in found[queue] for queue in ("mail", "limited")] == [True, False]
+
+
+def test_delayed_messages_go_to_disk_by_default(make_node):
+    channel = make_node("memory: {limit: 64 MiB}").start().channel()
+    channel.queue_declare("mail")
+    for _ in range(100):
+        send(channel, "mail", "x" * 2**20, {DELAY: HOUR}, delivery_mode=1)
+    assert channel.queue_purge("mail").method.message_count == 100
 
 
 @pytest.mark.parametrize(("arguments", "client"), [(LOCAL, 1), ({}, 0), ({}, 1)], ids=["remote", "near_leader", "far_leader"])

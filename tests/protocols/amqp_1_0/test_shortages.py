@@ -15,7 +15,7 @@ from support.waiting import until
 def test_a_delayed_message_without_memory(members, count):
     nodes = members.planned(count)
     for node in nodes:
-        node.settings["memory"] = {"page_out_above": "16 MiB", "stop_publishers_above": "32 MiB"}
+        node.settings["memory"] = {"page_out_above": "16 MiB", "stop_publishers_above": "32 MiB", "spill_transient": False}
     together(*start(*nodes))
     nodes[0].channel().queue_declare("mail")
     message = Message(body=bytes(2**20), annotations={symbol(DELAY): HOUR})

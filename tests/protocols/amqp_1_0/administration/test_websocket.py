@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from operations.security.broker import PASSWORD
-from protocols.amqp_1_0.administration.checks import assert_works
+from protocols.amqp_1_0.administration.checks import assert_works, refusal
 from protocols.amqp_1_0.administration.wire import BINARY, CLOSE, PING, PONG, SASL_HEADER, Sasl, WebSocket, masked
 from support.waiting import TIMEOUT
 
@@ -115,8 +115,7 @@ def test_settings_that_refuse_websockets(start, authority):
 def test_the_connection_limit_is_shared_with_the_amqp_port(start, log_in):
     node = start(limits={"connections": 1})
     first = log_in(node.port)
-    with pytest.raises(EOFError):
-        Sasl(upgrade(node))
+    assert refusal(log_in, node.http_port, wrap=WebSocket) == ("connection", "amqp:resource-limit-exceeded")
     first.close()
     assert_works(log_in(node.http_port, wrap=WebSocket))
 
