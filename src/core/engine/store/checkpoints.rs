@@ -33,8 +33,8 @@ const TIMES: u64 = 4;
 /// Checkpoints come earlier when less is free than this many times the mark below which publishers are
 /// stopped.
 const NEAR: u64 = 4;
-/// A start holds the delayed entries that it replays in memory, so each one counts as this many more bytes.
-const DELAYED_ENTRY_BYTES: u64 = 256;
+/// Each entry that a start would have to hold in memory counts as this many more bytes to replay.
+const HELD_ENTRY_BYTES: u64 = 256;
 
 /// How long consumed pages may keep segments on disk, with enough space and with too little.
 const OLD_PAGES_WAIT: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(1));
@@ -207,9 +207,9 @@ impl Store {
         self.journal.keep_room_for_checkpoint(bytes);
     }
 
-    /// Brings the next checkpoint forward, because this many delayed entries have left memory.
-    pub(super) fn note_run(&self, entries: usize) {
-        let earlier = |due: u64| due.saturating_sub(entries as u64 * DELAYED_ENTRY_BYTES);
+    /// Brings the next checkpoint forward, because a start would have to hold this many more entries in memory.
+    pub(super) fn note_held_by_replay(&self, entries: usize) {
+        let earlier = |due: u64| due.saturating_sub(entries as u64 * HELD_ENTRY_BYTES);
         self.checkpoints.due_at.update(Ordering::Relaxed, Ordering::Relaxed, earlier);
     }
 

@@ -331,7 +331,11 @@ impl Log {
 
     /// Notes where the bodies are stored of the messages in a page that is loaded.
     pub(crate) fn page_loaded(&mut self, page: &Page) {
-        if let Some(journaled) = self.journaled_mut() {
+        if let Some(QueueLog { journaled, store, .. }) = self.journal_mut() {
+            if page.entries.iter().any(|entry| entry.priority > 0) {
+                // A start loads such a page for its first settlement, and keeps the entries of the lower priorities.
+                store.note_held_by_replay(page.entries.len());
+            }
             journaled.parts.extend(page.parts.iter().map(|(message, parts)| (*message, parts.clone())));
         }
     }
@@ -502,7 +506,7 @@ impl QueueLog {
         let Some(places) = places.collect() else { return false };
         self.journaled.changed = true;
         queue.contents_mut().run_made(&pages, places);
-        self.store.note_run(pages.iter().map(Vec::len).sum());
+        self.store.note_held_by_replay(pages.iter().map(Vec::len).sum());
         if !self.journaled.parts.is_empty() {
             pages.iter().flatten().for_each(|entry| drop(self.journaled.parts.remove(&entry.position)));
         }

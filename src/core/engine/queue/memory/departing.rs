@@ -53,9 +53,9 @@ impl DepartingLetters {
         self.0.as_ref().map_or(0, |sending| sending.letters.len())
     }
 
-    /// Whether a letter has had to wait since the list was last empty.
+    /// Whether the list has letters, and one has had to wait. Only its sending task may take from an empty list.
     pub(crate) fn are_waiting(&self) -> bool {
-        self.0.as_ref().is_some_and(|sending| sending.waiting_bytes.is_some())
+        self.0.as_ref().is_some_and(|sending| sending.waiting_bytes.is_some() && !sending.letters.is_empty())
     }
 
     /// Puts the dead letters of a step behind the others. Returns true if the caller has to send them now.
