@@ -18,10 +18,9 @@ use std::time::Duration;
 /// The runtime cannot wake a task for the end of a stream that has unread bytes, so the socket is polled.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// From this many unread bytes on, the client's socket may have bytes that it cannot send. Its end of stream would wait
-/// behind them. A write to such a socket causes a reset if the client has closed it.
-const PROBE_FROM_BYTES: u64 = 16 << 10;
-/// The intervals between such writes double up to this many checks, because some clients log each unexpected heartbeat.
+/// The end of a stream waits behind the bytes that its client cannot send, but a write causes a reset if the client has
+/// closed its socket. The intervals between such writes double up to this many checks, because some clients log each
+/// unexpected heartbeat.
 const MOST_CHECKS_PER_PROBE: u32 = 16;
 
 /// Whether the client of a blocked connection is still there.
@@ -113,11 +112,7 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         self.departure.checks += 1;
         let checks = self.departure.checks;
         let is_probe_due = checks.is_power_of_two() || checks.is_multiple_of(MOST_CHECKS_PER_PROBE);
-        if is_probe_due
-            && !self.departure.has_left
-            && self.adapter.is_open()
-            && socket.unread_bytes() >= PROBE_FROM_BYTES
-        {
+        if is_probe_due && !self.departure.has_left && self.adapter.is_open() && socket.may_be_full() {
             self.adapter.send_heartbeat();
         }
         self.departure.has_left

@@ -117,7 +117,7 @@ def test_the_retry_type_selects_the_failures_that_wait(node):
 
 
 def test_delayed_messages_cannot_raise_the_memory_alarm(make_node):
-    node = make_node("memory: {page_out_above: 16 MiB, stop_publishers_above: 32 MiB}\n").start()
+    node = make_node("memory: {page_out_above: 16 MiB, stop_publishers_above: 32 MiB, spill_transient: false}\n").start()
     channel = node.channel()
     for _ in range(2):
         channel.queue_declare("q")

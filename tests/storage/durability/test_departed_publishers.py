@@ -138,13 +138,18 @@ def test_a_transaction_without_room_stores_nothing(make_node):
     assert depth(channel, "jobs") == stored
 
 
-@pytest.mark.parametrize("publish", [with_amqp, with_stomp, with_mqtt])
-def test_a_connection_ends_although_its_end_of_stream_waits_behind_unsent_bytes(make_node, publish):
+@pytest.mark.parametrize(("publish", "crowd"), [(with_amqp, 0), (with_stomp, 0), (with_mqtt, 0), (with_stomp, 130)])
+def test_a_connection_ends_although_its_end_of_stream_waits_behind_unsent_bytes(make_node, publish, crowd):
     node = make_node(DISK_ALARM).start()
     channel = with_queue(node)
     until(lambda: "disk alarm" in node.log(), "the alarm")
+    # Their unread bytes keep the share of sockets, so that the next one gets the smallest buffer.
+    others = [with_amqp(node, [b"other"]) for _ in range(crowd)]
+    until(lambda: blocked(node) == crowd, "the others are blocked")
+    for other in others:
+        other.sendall(IDLE_FRAMES[with_amqp])
     before, client = open_files(node), publish(node, [b"first"])
-    until(lambda: blocked(node) == 1, "the publisher is blocked")
+    until(lambda: blocked(node) == crowd + 1, "the publisher is blocked")
     client.setblocking(False)
     with suppress(BlockingIOError):
         # Unread input would make the close a reset.

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 /// The smallest buffer in each direction, in bytes. It holds at least one segment.
 const LEAST: usize = 16 << 10;
-/// The unsent bytes that a new socket may have while there is enough memory. It is also the kernel's first receive buffer.
+/// The size that a socket gets without being busy, while there is enough memory. It is the kernel's first receive buffer.
 const USUAL: usize = 128 << 10;
 /// The most bytes that the broker asks for in each direction.
 const MOST: usize = 4 << 20;
@@ -60,11 +60,14 @@ impl Buffers {
         let mut buffers = Buffers { permit, receive, send, is_fixed: false, unchecked: 0 };
         if buffers.permit.is_scarce() {
             buffers.fix_receive(socket, LEAST);
-            buffers.set_send(socket, LEAST);
-        } else {
-            buffers.set_send(socket, USUAL);
         }
+        // Most publishers never need more.
+        buffers.set_send(socket, LEAST);
         buffers
+    }
+
+    pub(crate) fn receive_size(&self) -> usize {
+        self.receive.size
     }
 
     #[inline]
@@ -77,7 +80,10 @@ impl Buffers {
     #[inline]
     pub(crate) fn note_written(&mut self, socket: &TcpStream, bytes: usize, now: Time) {
         self.unchecked += bytes;
-        if self.send.note(bytes, now) == Some(true) && self.may_double(self.send.size) {
+        let Some(is_fast) = self.send.note(bytes, now) else { return };
+        if self.send.size < USUAL && !self.permit.is_scarce() {
+            self.set_send(socket, USUAL);
+        } else if is_fast && self.may_double(self.send.size) {
             self.set_send(socket, 2 * self.send.size);
         }
     }

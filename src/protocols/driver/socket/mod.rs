@@ -25,6 +25,8 @@ pub use websocket::Framing;
 
 /// The most slices in one vectored write.
 const SLICES: usize = 64;
+/// The unread bytes from which a receive buffer of the usual size may be full.
+const MAY_BE_FULL_FROM: u64 = 16 << 10;
 
 /// A byte stream without an OS socket, such as a connection of the simulation.
 pub trait Pipe: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
@@ -128,8 +130,15 @@ impl Socket {
         }
     }
 
+    /// Whether so many bytes are unread that the client's socket may have others that it cannot send.
+    pub(crate) fn may_be_full(&self) -> bool {
+        // The kernel's overhead can take most of a buffer.
+        let of_buffer = self.1.as_ref().map_or(u64::MAX, |buffers| buffers.receive_size() as u64 / 8);
+        self.unread_bytes() >= MAY_BE_FULL_FROM.min(of_buffer)
+    }
+
     /// The bytes that the OS has received and that were not read.
-    pub(crate) fn unread_bytes(&self) -> u64 {
+    fn unread_bytes(&self) -> u64 {
         match &self.0 {
             Kind::Direct(stream) | Kind::WebSocket(stream, _) => {
                 rustix::io::ioctl_fionread(stream.socket()).unwrap_or(0)
