@@ -6,8 +6,9 @@ import pika
 import pytest
 
 from cluster.members import start, together
+from cluster.replicas import fail_over
 from support.publishing import PERSISTENT, publish_numbers
-from support.steps import Inbox, depth, get_one, wait_depth
+from support.steps import Inbox, channel_refused, depth, get_one, wait_depth
 from support.waiting import until
 
 TO_DEAD = {"x-dead-letter-exchange": "amq.fanout"}
@@ -111,3 +112,34 @@ def test_large_letters_stay_on_disk_while_one_of_two_other_nodes_reads_them(memb
     assert c1.metrics()["fairlead_memory_alarms_total"] == 0
     for number in range(count):
         assert channel.basic_get("far", auto_ack=True)[2] == bytes([number]) * size
+
+
+def test_a_purge_removes_the_letters_that_wait_for_a_node_and_if_empty_counts_them(nodes):
+    c1 = nodes[0]
+    channel = c1.channel()
+    channel.queue_declare("work", durable=True, arguments={**TO_DEAD, "x-message-ttl": 0})
+    take_down(nodes)
+    publish_numbers(channel, "work", range(20))
+    wait_depth(channel, "near", 20)
+    with channel_refused(406):
+        c1.channel().queue_delete("work", if_empty=True)
+    assert channel.queue_purge("work").method.message_count == 20
+    channel.queue_delete("work", if_empty=True)
+
+
+def test_a_new_leader_sends_a_rejected_message_that_waits_and_does_not_deliver_it(members):
+    nodes = members.started(3)
+    channel = nodes[0].channel()
+    arguments = {"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once"}
+    channel.queue_declare("q", durable=True, arguments=arguments | TO_DEAD)
+    publish_numbers(channel, "q", range(1))
+    channel.basic_reject(channel.basic_get("q")[0].delivery_tag, requeue=False)
+    until(lambda: waiting(nodes[0], "q") == 1, "it has no target")
+    channel.basic_publish("", "q", b"fresh", PERSISTENT)
+
+    channel = fail_over(nodes)[0].channel()
+
+    assert Inbox(channel, "q").wait(1) == [b"fresh"]
+    channel.queue_declare("dead", durable=True)
+    channel.queue_bind("dead", "amq.fanout")
+    assert get_one(channel, "dead").properties.headers["x-death"][0]["reason"] == "rejected"

@@ -188,3 +188,21 @@ def test_a_dead_letter_for_many_queues_is_stored_once(node):
     assert written < 8_000_000
     node.restart(signal.SIGKILL)
     assert get_bodies(node.channel(), "q17", 4) == [b"x" * 500_000] * 4
+
+
+@pytest.mark.parametrize("outcome", ["rejected", "delivery_limit"])
+def test_a_waiting_dead_letter_is_not_delivered_again_after_a_restart(node, how, outcome):
+    channel = node.channel()
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE | {"x-delivery-limit": 0})
+    publish_numbers(channel, "wait", range(1))
+    channel.basic_reject(channel.basic_get("wait")[0].delivery_tag, requeue=outcome != "rejected")
+    kept(node, 1)
+    # Its confirm shows that the earlier records are on disk.
+    channel.basic_publish("", "wait", b"fresh", PERSISTENT)
+
+    node.restart(how)
+
+    channel = node.channel()
+    assert get_one(channel, "wait").body == b"fresh"
+    channel.queue_declare("due", durable=True)
+    assert [death["reason"] for death in get_one(channel, "due").properties.headers["x-death"]] == [outcome]

@@ -8,14 +8,14 @@
 
 use crate::management::details::GroupDetails;
 use crate::management::operations::{Operated, Operation};
-use crate::queue::{Cause, Leaving, LockedQueue, Progress, QueueCell, ReadRequest, Scratch};
+use crate::queue::{Flight, LockedQueue, QueueCell, ReadRequest, Scratch};
 use crate::runtime::run_blocking;
 use crate::services::Services;
 use crate::store::with_recorded_position;
-use fairlead_kernel::command::{DropReason, NewEntry};
+use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::Moving;
-use fairlead_kernel::queue::{DiscardReason, Source};
+use fairlead_kernel::queue::{Cause, DiscardReason, Source};
 use fairlead_kernel::refusal::{Resource, Unavailable};
 use fairlead_kernel::settings::Destination;
 use fairlead_kernel::topology::QueueUse;
@@ -216,7 +216,7 @@ impl LocalOperations<'_> {
             let kept: Vec<_> = kept.iter().map(|one| one.sequence).collect();
             source.enter(self.0.queues(), scratch, now, |q| {
                 // A source that is gone has no messages to keep.
-                let _ = q.queue.departed(&arrived, DropReason::Moved, &mut q.turn);
+                let _ = q.queue.moved(&arrived, &mut q.turn);
                 let _ = q.queue.stay(&kept, &mut q.turn);
             });
             self.0.queues().follow_up(scratch, now);
@@ -266,9 +266,13 @@ impl LocalOperations<'_> {
             entered.is_err() || scratch.effects.refused.is_empty()
         });
         taken.then(|| {
-            let leaving =
-                Leaving { sequence: one.sequence, cause: Cause::Move, progress: Progress::default() };
-            !self.0.queues().depart(&cells, &entry, Some((Arc::clone(source), leaving)), now)
+            let remote = cells.iter().filter(|cell| !cell.is_local()).count() as u32;
+            if remote > 0 {
+                let id = source.with_log(|queue, _| queue.begin_remote_move(one.sequence, remote));
+                let flight = Flight { source: Arc::clone(source), id, cause: Cause::Move, is_kept: true };
+                self.0.queues().depart(&cells, &entry, Some(&flight), now);
+            }
+            remote == 0
         })
     }
 

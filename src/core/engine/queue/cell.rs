@@ -3,7 +3,7 @@
 //!
 //! [`QueueCell::enter`] locks the queue, runs one step, and puts the deliveries into outboxes. If a
 //! consumer's connection has closed, the consumer is detached and its deliveries go to the next consumer. The
-//! call also collects dead letters and publishes statistics. It then unlocks the queue, wakes the
+//! call also claims the pump for new letters, and publishes statistics. It then unlocks the queue, wakes the
 //! connections, and records the remaining work in the [`Scratch`].
 
 use super::Queues;
@@ -13,8 +13,8 @@ use crate::queue::delayed_confirms::{DelayedConfirms, WAITING_MOST, release_conf
 use crate::queue::effects::note_effects;
 use crate::queue::figures::Figures;
 use crate::queue::memory::delivery_budget::{UNSETTLED_GROUP, add_reserve, has_reserve};
-use crate::queue::memory::departing::DepartingLetters;
 use crate::queue::memory::eviction::{Evictability, Stage};
+use crate::queue::outbound::PumpState;
 use crate::queue::placement::{Owner, Placement};
 use crate::queue::scratch::{KEEP, Scratch};
 use crate::runtime::counters::Counter;
@@ -49,8 +49,6 @@ pub(crate) struct QueueCell {
     pub(crate) name: Arc<str>,
     pub(crate) host: Arc<VirtualHost>,
     placement: Placement,
-    /// Whether this holds the messages of a delayed exchange. It is false for a proxy.
-    is_holding: bool,
     /// See [`has_reserve`].
     has_reserve: bool,
     /// Rank: queue. Leaves may be locked under this lock. Only proxies share it; see [`ProxyQueue`].
@@ -67,8 +65,7 @@ struct Inner {
     /// The consumers' outboxes, by slot.
     links: Vec<Option<Link>>,
     windows: SessionWindows,
-    /// Dead letters that wait to be sent, in the order in which they died.
-    departing: DepartingLetters,
+    pump: PumpState,
     /// Confirms that wait until the queue has room. Mostly there are none.
     waiting: Vec<Arc<DelayedConfirms>>,
     /// Bytes that the broker has counted for this queue.
@@ -144,7 +141,6 @@ impl QueueCell {
             id,
             host,
             placement: Placement::Local,
-            is_holding: queue.delayed_exchange().is_some(),
             has_reserve: has_reserve(&name),
             inner: Arc::new(Mutex::new(Inner::new(queue, log))),
             name,
@@ -166,7 +162,6 @@ impl QueueCell {
             name,
             host: Arc::clone(host),
             placement: Placement::Remote(owner),
-            is_holding: false,
             has_reserve: false,
             inner: Arc::clone(&queues.proxy_queue.0),
             figures: Figures::of_empty_queue(),
@@ -189,10 +184,6 @@ impl QueueCell {
         matches!(self.placement, Placement::Local)
     }
 
-    pub(crate) fn is_holding(&self) -> bool {
-        self.is_holding
-    }
-
     pub(crate) fn is_stream(&self) -> bool {
         self.host.topology().queue(&self.name).is_some_and(|it| it.settings().kind == QueueKind::Stream)
     }
@@ -205,9 +196,7 @@ impl QueueCell {
     /// Takes the queue and its log out of the cell. Whoever still has the cell finds a deleted queue.
     pub(crate) fn surrender(&self, queues: &Queues) -> (Queue, Log) {
         let gone = Inner::deleted(self.id, *queues.runtime.readers());
-        let Inner { queue, log, memory, unsettled, mut departing, .. } =
-            std::mem::replace(&mut *self.inner.lock(), gone);
-        departing.take(&queues.runtime, usize::MAX);
+        let Inner { queue, log, memory, unsettled, .. } = std::mem::replace(&mut *self.inner.lock(), gone);
         queues.runtime.memory_changed(-memory);
         queues.delivery_budget.replace_unsettled(unsettled, 0);
         self.count_delayed_memory(queues, 0);
@@ -255,7 +244,7 @@ impl QueueCell {
     ) {
         let inner = &mut *guard;
         let delivered = inner.deliver(scratch, now);
-        if inner.departing.collect(&queues.runtime, &mut inner.queue, &mut scratch.effects) {
+        if inner.queue.letters_due().is_some_and(|due| inner.pump.claim(due)) {
             scratch.dead_letter_queues.push(Arc::clone(self));
         }
         let has_taken = inner.log.has_store() && inner.intake_now() > inner.intake;
@@ -402,14 +391,10 @@ impl QueueCell {
         self.figures.consumers.load(Ordering::Relaxed) > 0 && !self.is_behind()
     }
 
-    /// Accesses the dead letters that wait to be sent, between steps.
-    pub(super) fn with_letters<R>(&self, look: impl FnOnce(&mut DepartingLetters, &mut Queue) -> R) -> R {
-        let Inner { queue, departing, .. } = &mut *self.inner.lock();
-        look(departing, queue)
-    }
-
-    pub(super) fn unsent_dead_letters(&self) -> u64 {
-        self.inner.lock().departing.len() as u64
+    /// Accesses the state of the queue's pump, between steps.
+    pub(super) fn with_pump<R>(&self, look: impl FnOnce(&mut PumpState, &Queue) -> R) -> R {
+        let Inner { queue, pump, .. } = &mut *self.inner.lock();
+        look(pump, queue)
     }
 }
 
@@ -419,7 +404,7 @@ impl Inner {
             queue,
             links: Vec::new(),
             windows: SessionWindows::default(),
-            departing: DepartingLetters::default(),
+            pump: PumpState::default(),
             waiting: Vec::new(),
             memory: 0,
             unsettled: 0,
@@ -501,9 +486,9 @@ impl Inner {
         self.queue.contents().entered_bytes() + self.log.stored_messages()
     }
 
-    /// The memory that the queue takes. A deleted queue counts for nothing.
+    /// The memory that the queue takes. Of a deleted queue, only the letters count.
     fn memory_now(&self) -> i64 {
-        if self.queue.is_gone() { 0 } else { self.queue.memory() as i64 }
+        (if self.queue.is_gone() { self.queue.letters_memory() } else { self.queue.memory() }) as i64
     }
 
     /// Take deliveries back whose connection had gone before they could reach it.

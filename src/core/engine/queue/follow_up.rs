@@ -6,13 +6,12 @@
 use std::sync::Arc;
 
 use super::Queues;
-use crate::queue::dead_letters::ROUND;
 use crate::queue::scratch::Scratch;
 use crate::runtime::events::{BrokerEvent, Crossing};
 use fairlead_kernel::Time;
 use fairlead_kernel::queue::Volume;
 
-/// Most rounds of one turn. The last round of each queue finds that all are sent.
+/// Most rounds of one turn.
 const ROUNDS: usize = 5;
 
 impl Queues {
@@ -36,18 +35,14 @@ impl Queues {
             if scratch.dead_letter_queues.is_empty() {
                 return self.emit_crossings(scratch);
             }
-            let _passage = self.closing.enter();
-            if self.dead_letters_wait() {
+            if !self.pump_claimed(scratch, now) {
                 break;
             }
-            let sources = std::mem::take(&mut scratch.dead_letter_queues);
-            self.send_round(sources, ROUND, scratch, now);
         }
+        let deletions = std::mem::take(&mut scratch.deletions);
+        self.delete_ended_queues(deletions, scratch, now);
         self.emit_crossings(scratch);
-        if !scratch.dead_letter_queues.is_empty() {
-            self.dead_letter_queues.lock().extend(scratch.dead_letter_queues.drain(..));
-            self.runtime.janitor().wake();
-        }
+        self.hand_over_claimed(scratch);
     }
 
     /// Report the thresholds that queues have crossed. No lock may be held.

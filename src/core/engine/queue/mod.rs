@@ -4,7 +4,7 @@
 //! - `placement`: where a queue is stored, and the interface to other nodes
 //! - `apply`: applies topology commands to queues
 //! - `effects`, `follow_up`, `scratch`: the work that follows a step on a queue, after its lock is released
-//! - `dead_letters`, `death_headers`, `leaving`, `stalled_retries`: messages on their way to other queues
+//! - `outbound`, `death_headers`: messages on their way to other queues
 //! - `observers`: copies for the queues of observing bindings
 //! - `deletion`: deletes queues
 //! - `closing`: the queues in the last phase of a move
@@ -18,21 +18,19 @@ mod apply;
 mod cell;
 mod closing;
 mod consumers;
-mod dead_letters;
 mod death_headers;
 mod delayed_confirms;
 mod deletion;
 mod effects;
 mod figures;
 mod follow_up;
-mod leaving;
 mod memory;
 mod observers;
+mod outbound;
 mod paging;
 mod placement;
 mod registry;
 mod scratch;
-mod stalled_retries;
 mod stream_reads;
 
 pub(crate) use apply::{apply_commands, send_last_message, update_limits, update_queues};
@@ -51,14 +49,12 @@ pub(crate) use figures::arrivals::{Arrivals, Mark};
 pub use figures::discards::Balance;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
-pub(crate) use leaving::{Cause, Leaving, Progress, conclude};
 pub(crate) use memory::eviction::Eviction;
-pub(crate) use memory::letter_round::{disk_bytes, rebuild_letter};
+pub(crate) use outbound::{Flight, Hold, Load, disk_bytes};
 pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
 pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
-pub(crate) use stalled_retries::{Stall, is_due_retry, is_retry, requeue_retries};
 
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
 use crate::queue::consumers::reply_to::ReplyAddresses;
@@ -69,7 +65,7 @@ use crate::queue::paging::ReadRequests;
 use crate::queue::paging::postponed::PostponedReads;
 use crate::runtime::counters::Counter;
 use crate::runtime::outbox::Outbox;
-use crate::runtime::{Charge, Holder, Janitor, LogLimit, MEMORY_RETRY, Runtime, budget, run_blocking};
+use crate::runtime::{Charge, Holder, Janitor, MEMORY_RETRY, Runtime, budget, run_blocking};
 use crate::store::{Log, Store, outlives_restart};
 use crate::topology::{VirtualHost, VirtualHosts};
 use arc_swap::Guard;
@@ -83,7 +79,6 @@ use fairlead_kernel::settings::{Limits, QueueSettings};
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use stream_reads::StreamPager;
@@ -110,12 +105,7 @@ pub(crate) struct Queues {
     acknowledgement_timeouts: AcknowledgementTimeouts,
     /// Deleted queues whose messages are still on their way to an alternate exchange.
     emptying_queues: EmptyingQueues,
-    /// Queues with dead letters that earlier iterations have not sent. Rank: leaf.
-    dead_letter_queues: Mutex<VecDeque<Arc<QueueCell>>>,
-    /// When to try those again if the disk had no room for any, in nanoseconds.
-    dead_letters_fit_at: AtomicU64,
-    /// Limits the log lines about dead letters that no queue has taken.
-    refused_dead_letters: LogLimit,
+    pumps: outbound::Pumps,
     deleted_queue_traffic: DeletedQueueTraffic,
     /// The next transaction number.
     transactions: AtomicU64,
@@ -151,9 +141,7 @@ impl Queues {
             quiet_from: AtomicU64::new(0),
             acknowledgement_timeouts: AcknowledgementTimeouts::default(),
             emptying_queues: EmptyingQueues::default(),
-            dead_letter_queues: Mutex::default(),
-            dead_letters_fit_at: AtomicU64::new(0),
-            refused_dead_letters: LogLimit::default(),
+            pumps: outbound::Pumps::default(),
             deleted_queue_traffic: DeletedQueueTraffic::default(),
             transactions: AtomicU64::new(1),
             replies: ReplyAddresses::default(),
@@ -343,10 +331,10 @@ impl Queues {
         &self,
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
-        source: Option<(Arc<QueueCell>, Leaving)>,
+        flight: Option<&Flight>,
         now: Time,
     ) -> bool {
-        self.remote.send((&self.runtime, self.store.as_deref()), targets, entry, source, now)
+        self.remote.send((&self.runtime, self.store.as_deref()), targets, entry, flight, now)
     }
 
     /// The value is moved a second ahead, because all threads would contend for a store at every step.
@@ -433,11 +421,13 @@ impl Queues {
     pub(crate) fn purge_cell(&self, cell: &Arc<QueueCell>, now: Time) -> u64 {
         Scratch::with(|scratch| {
             let mut mark = None;
-            let mut purged = self.purge_waiting_letters(cell, scratch, now);
+            let mut purged = 0;
             loop {
                 let step = cell.enter(self, scratch, now, |q| {
                     if mark.is_none() {
                         purged += q.queue.purge_delayed(&mut q.turn)?;
+                        purged +=
+                            q.queue.purge_letters(self.runtime.memory().holds_back_letters(), &mut q.turn);
                     }
                     let mark = *mark.get_or_insert(q.queue.next_sequence());
                     q.queue.purge(mark, &mut q.turn)
@@ -553,7 +543,6 @@ impl Queues {
     /// Sends pending dead letters, and ticks the queues whose deadlines have passed. Returns whether work
     /// remains.
     pub(crate) fn run_due(&self, now: Time) -> bool {
-        self.unload_letters_if_held_back();
         let has_dead_letters =
             self.left_dead_letters_due(now) == Some(now) && self.send_left_dead_letters(now);
         if !self.has_its_queues() {

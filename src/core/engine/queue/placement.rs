@@ -1,7 +1,7 @@
 //! Where a queue is stored, and the interface through which this node's queues reach other nodes.
 
 use super::cell::QueueCell;
-use super::leaving::Leaving;
+use super::outbound::{Flight, Hold, Load};
 use crate::model::Place;
 use crate::runtime::Runtime;
 use crate::store::{ReplicaVisitor, Store};
@@ -80,14 +80,31 @@ pub(crate) trait RemoteQueues: Send + Sync {
         true
     }
 
-    /// Sends a message to those of `targets` that live on other nodes, and returns whether there were any. If so, the
-    /// entry in `source` stays until they have answered.
+    /// Why a place cannot take a letter after a load of earlier ones. The letter needs that many bytes of disk space, and
+    /// may be awaited by a consumer.
+    fn hold(
+        &self,
+        _: (&Runtime, Option<&Store>),
+        _: (Place, &Load),
+        _letter: (u64, bool),
+        _now: Time,
+    ) -> Option<Hold> {
+        None
+    }
+
+    /// Why a place is [`Hold::Away`], for the log.
+    fn why_away(&self, _place: Place) -> String {
+        String::new()
+    }
+
+    /// Sends a message to those of `targets` that live on other nodes, and returns whether there were any. If so,
+    /// [`Queues::end_flights`](super::Queues::end_flights) gets their answers for the flight.
     fn send(
         &self,
         _: (&Runtime, Option<&Store>),
         _targets: &[Arc<QueueCell>],
         _entry: &NewEntry<'_>,
-        _source: Option<(Arc<QueueCell>, Leaving)>,
+        _flight: Option<&Flight>,
         _now: Time,
     ) -> bool {
         false

@@ -10,36 +10,11 @@ pub(crate) mod stream_read;
 pub use crate::queue::delivery_batch::{DeliveryBatch, DeliveryCursor, Run, Slot};
 
 use crate::effect::stream_read::StreamRead;
-use crate::ids::{ConnectionId, ConsumerId, QueueId, Sequence, SessionId, Time};
-use crate::message::{DeathReason, Message};
+use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId, Time};
 use crate::queue::allowance::Allowance;
 use crate::queue::discards::DiscardReason;
 use crate::queue::entries::volume::Volume;
-use std::sync::Arc;
 use std::time::Duration;
-
-/// A message to be published to a dead-letter exchange.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetter {
-    /// The queue that the message leaves.
-    pub queue: QueueId,
-    /// The message's sequence in that queue; `None` if it was never let in. The queue keeps the entry until
-    /// the caller says with [`crate::queue::Queue::departed`] that the target queues have the message.
-    pub sequence: Option<Sequence>,
-    /// Why the message leaves.
-    pub reason: DeathReason,
-    /// The alternate exchange, if the message goes there unchanged. `None` if it goes to the dead-letter
-    /// exchange that it names.
-    pub alternate: Option<Arc<str>>,
-    /// The message with its history brought up to date. Its exchange and routing key are the new ones. Extra
-    /// keys in its head count too, unless its overlay says that they are removed.
-    pub message: Arc<Message>,
-    /// When the message expires; `Time(0)` is never. A dead letter loses the expiry that it had.
-    pub expires: Time,
-    /// `Some` if the queue keeps the letter until its targets have taken it. It lists the targets that have taken it
-    /// in earlier attempts. See [`crate::queue::Queue::keep_dead_letters`].
-    pub taken_by: Option<Vec<QueueId>>,
-}
 
 /// What identifies an attached consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,8 +85,6 @@ pub struct Effects {
     pub refused: Vec<u32>,
     /// The entries of the same batch whose ids the queue has known, by index, in rising order.
     pub duplicates: Vec<u32>,
-    /// Messages to publish, at most about 1,024 for each step.
-    pub dead_letters: Vec<DeadLetter>,
     /// The numbers of messages that have ended without reaching a consumer or another queue.
     pub discarded: Vec<(DiscardReason, u64)>,
     /// Consumers that must be told that they are cancelled.
@@ -187,7 +160,6 @@ impl Effects {
         self.got.clear(keep);
         self.refused.clear();
         self.duplicates.clear();
-        self.dead_letters.clear();
         self.discarded.clear();
         self.cancelled.clear();
         self.flushed.clear();

@@ -30,13 +30,13 @@ pub struct Allowance {
     pub read_ahead: usize,
     /// Whether the queue may load pages of entries for a feature that looks beyond its front.
     pub loads_index: bool,
-    /// Whether expired messages may become dead letters.
-    pub sends_letters: bool,
+    /// Whether the log may get the marks of dead letters. All nodes must know them, and the disk must have room.
+    pub marks_letters: bool,
     /// Whether the queue may remember more deduplication ids than it does now.
     pub adds_ids: bool,
     /// Whether the step may propose a change of what a stream's size limit counts.
     pub changes_size_rule: bool,
-    /// Set by the queue if `large_bytes`, `largest`, `largest_read`, `is_open` or `sends_letters` has held a message back.
+    /// Set by the queue if `large_bytes`, `largest`, `largest_read` or `is_open` has held a message back.
     pub lacks_bytes: bool,
     /// Set by the queue if `max_unsettled` or `loads_index` has held something back.
     pub lacks_entries: bool,
@@ -53,7 +53,7 @@ impl Default for Allowance {
             max_unsettled: u64::MAX,
             read_ahead: READ_AHEAD,
             loads_index: true,
-            sends_letters: true,
+            marks_letters: true,
             adds_ids: true,
             changes_size_rule: false,
             lacks_bytes: false,
@@ -79,12 +79,6 @@ impl Allowance {
     pub(crate) fn admits_any(&mut self) -> bool {
         self.lacks_bytes |= !self.is_open;
         self.is_open
-    }
-
-    /// Whether an expired message may become a dead letter.
-    pub(crate) fn admits_letter(&mut self) -> bool {
-        self.lacks_bytes |= !self.sends_letters;
-        self.sends_letters
     }
 
     /// Whether a message of this size may go, provided that [`Allowance::admits_any`].

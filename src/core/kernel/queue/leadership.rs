@@ -16,7 +16,8 @@ impl Queue {
         for slot in slots {
             self.consumers.remove(slot);
         }
-        (self.pending, self.kept_letters, self.state.deleting) = Default::default();
+        (self.pending, self.state.deleting) = Default::default();
+        self.outbound.clear();
         self.state.resign();
         self.discipline.wake_all(&mut self.state.contents);
         self.discipline.resign();
@@ -50,9 +51,7 @@ impl Queue {
         if let Some(keys) = self.discipline.keys_mut() {
             keys.find_replaced(&EVERYTHING);
         }
-        if self.keeps_dead_letters() {
-            self.kept_letters.keep_exhausted(&mut self.state, &EVERYTHING, turn.now);
-        }
+        self.resume_letters();
         if suspect_below.0 > 0 && self.state.holds_anything() {
             self.commit(&Command::Suspect { below: suspect_below.min(self.state.proposed) }, turn);
         }

@@ -17,6 +17,7 @@
 //! The methods of [`Queue`] combine them:
 //! - `admission`: the one way into a queue.
 //! - `dispatch`: gives messages to consumers.
+//! - `outbound`: the one way from a queue into others.
 //! - `steps`: the other operations. `steps/finish.rs` ends every step.
 //! - `features`: delays, thresholds and Qpid's extensions.
 //! - `snapshot`, `copying`, `leadership`, `reports`: what the store, the cluster and operators need.
@@ -25,8 +26,7 @@
 //! rebuilt as consumers attach.
 //!
 //! A message that is dropped or dead-lettered first gets the state *leaving*: it is neither ready nor held by
-//! a consumer. If it goes to another queue, a [`crate::effect::DeadLetter`] asks for that, and
-//! [`Queue::departed`] removes the entry once the target queues have the message.
+//! a consumer. If it goes to another queue, it is in the outbound list until the target queues have it.
 
 mod admission;
 pub(crate) mod allowance;
@@ -44,6 +44,7 @@ mod gate;
 mod leadership;
 pub mod lists;
 mod origins;
+mod outbound;
 mod paging;
 mod read_ahead;
 mod recording;
@@ -83,15 +84,15 @@ pub use entries::sizing::Sizing;
 pub use entries::volume::Volume;
 pub use features::delays::DelayEnd;
 pub use origins::Origins;
+pub use outbound::messages::would_cycle;
+pub use outbound::sending::{BatchReport, Departed, LetterAnswer, LetterAttempt, LetterBatch};
+pub use outbound::{Cause, DeadLetter, Lane, LetterId};
 pub use paging::Paging;
 pub use paging::eviction::Activity;
 pub use reports::{GROUPS_TOLD, GroupState};
 pub use state::State;
 pub use state::backlog::Backlog;
 pub use state::transactions::Part;
-pub use steps::dead_letter::kept::KeptLetter;
-pub use steps::dead_letter::waiting::RebuiltLetter;
-pub use steps::dead_letter::would_cycle;
 pub use steps::modify::{MAX_ANNOTATION_BYTES, Modification};
 pub use steps::selection::Moving;
 pub use stream::{MAX_STORED_OFFSETS, ReadAhead, ReaderReport, StreamExtent, StreamReport, copy_id};
@@ -105,9 +106,9 @@ use consumers::Consumers;
 use entries::key_index::KeyIndex;
 use features::extensions::Extended;
 use gate::Gate;
+use outbound::list::Outbound;
 use std::sync::Arc;
 use step_settings::StepSettings;
-use steps::dead_letter::kept::KeptLetters;
 
 /// Memory that an empty queue may keep: about what its next few messages need.
 const IDLE_MEMORY: usize = 6 * 1024;
@@ -123,7 +124,7 @@ pub struct Queue {
     ids: Deduplication,
     origins: Origins,
     pending: steps::pending::PendingSettlements,
-    kept_letters: KeptLetters,
+    outbound: Outbound,
 
     /// When the queue last had a consumer, a Get or a declaration.
     last_used: Time,
@@ -184,7 +185,7 @@ impl Queue {
             ids: Deduplication::default(),
             origins: Origins::default(),
             pending: Default::default(),
-            kept_letters: KeptLetters::default(),
+            outbound: Outbound::default(),
 
             last_used: now,
             trim_at: Time(0),
@@ -249,7 +250,11 @@ impl Queue {
     /// Access for a store that moves entries and messages out of memory.
     #[inline]
     pub fn paging(&mut self) -> Paging<'_> {
-        Paging { residency: self.discipline.residency(&self.consumers), state: &mut self.state }
+        Paging {
+            residency: self.discipline.residency(&self.consumers),
+            keeps_leaving: self.settings.auto_delete,
+            state: &mut self.state,
+        }
     }
 
     /// The queue's type.
@@ -261,7 +266,9 @@ impl Queue {
     /// Freezes or thaws the queue. A frozen queue takes messages and settlements, but does not deliver, expire, displace
     /// or delete anything by itself. Call [`Queue::tick`] after thawing it. An operator's pause is one of its limits.
     pub fn set_frozen(&mut self, frozen: bool) {
-        self.state.frozen = frozen;
+        if std::mem::replace(&mut self.state.frozen, frozen) && !frozen {
+            self.resume_letters();
+        }
     }
 
     /// Messages that wait for a consumer.
@@ -367,7 +374,7 @@ impl Queue {
             + self.extended.memory()
             + self.ids.memory()
             + self.origins.memory()
-            + self.kept_letters.memory()
+            + self.outbound.memory()
     }
 
     /// Fails once the queue is deleted, even while it still hands on its messages. For steps that clients ask

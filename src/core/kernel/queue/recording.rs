@@ -2,6 +2,7 @@
 
 use crate::command::{Apply, Command, CommandLog, NewEntry};
 use crate::message::MessageView;
+use crate::queue::steps::pending::PendingSettlements;
 use crate::queue::{Queue, Turn};
 
 impl Queue {
@@ -88,7 +89,7 @@ impl Queue {
             self.seldom_counters.get_or_insert_default().forgotten_ids += forgotten;
         }
         match command {
-            Command::Delete => (self.pending, self.kept_letters) = Default::default(),
+            Command::Delete => self.pending = PendingSettlements::default(),
             Command::Origins(change) => self.origins.apply(change),
             Command::Ids(change) => self.ids.apply(change),
             Command::Enqueue { first, entries } if self.origins.is_used() => {

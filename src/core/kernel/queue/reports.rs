@@ -77,11 +77,4 @@ impl Queue {
         let browsed = self.seldom_counters().map_or(0, |counters| counters.browsed_no_ack);
         self.counters.accepted + self.counters.delivered_no_ack + self.counters.got_no_ack - browsed
     }
-
-    /// Whether a step has deleted this queue. Unlike [`Queue::is_gone`], this is false for a placeholder, such as that
-    /// of a former leader, whose messages still exist elsewhere.
-    #[must_use]
-    pub fn has_decided_deletion(&self) -> bool {
-        self.state.deleting
-    }
 }

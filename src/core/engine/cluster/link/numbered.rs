@@ -34,10 +34,6 @@ impl<T> Numbered<T> {
         run.get(usize::try_from(number - first).ok()?)
     }
 
-    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.runs.values_mut().flatten()
-    }
-
     /// Removes the items with these numbers, and returns them in order.
     pub(crate) fn take(&mut self, numbers: RangeInclusive<u64>) -> Vec<T> {
         self.split_before(*numbers.start());

@@ -104,7 +104,7 @@ impl Moving {
         self.moved.lock().insert(queue);
         self.moved_count.fetch_add(1, Ordering::AcqRel);
         if let (Some(old), Some(new)) = (services.queues().get(queue), services.queues().get(successor)) {
-            cluster.links.departures.redirect(services, &old, &new);
+            cluster.links.departures.redirect(services, &old, &new, services.clock().now());
         }
         // Each connection looks for its consumers of the queue.
         services.connections().all().iter().for_each(|entry| entry.outbox.nudge());

@@ -118,8 +118,8 @@ impl Parts {
         crate::cluster::link::alarms::exchange(&nodes, services);
         clients.suspended.wake_due(now);
         self.server.backup.run_due(now);
-        let has_departures = cluster.links.departures.tend(&cluster.links, services, now);
-        let next = if clients.end_connections(now) && !has_departures { TICK } else { 2 };
+        cluster.links.departures.tend(&cluster.links, services, now);
+        let next = if clients.end_connections(now) { TICK } else { 2 };
         now.after_milliseconds(if clients.moving.run_due(node, now) { next.min(MOVING_TICK) } else { next })
     }
 }

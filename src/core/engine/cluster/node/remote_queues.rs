@@ -1,13 +1,13 @@
 //! The cluster's implementation of the interface that this node's queues use to reach other nodes.
 
 use super::Parts;
-use crate::cluster::link::departures::{SourceEntry, as_publish};
+use crate::cluster::link::departures::as_publish;
 use crate::cluster::link::nodes::owner_of;
 use crate::cluster::map::Proposal;
 use crate::cluster::transaction::verdict_for;
 use crate::cluster::wire::Record;
 use crate::model::Place;
-use crate::queue::{Owner, Placement, QueueCell, RemoteQueues};
+use crate::queue::{Flight, Hold, Load, Owner, Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
 use crate::store::{ReplicaVisitor, Store};
 use crate::topology::{Change, VirtualHost};
@@ -75,15 +75,29 @@ impl RemoteQueues for Parts {
         self.follower.is_following()
     }
 
+    fn hold(
+        &self,
+        node: (&Runtime, Option<&Store>),
+        to: (Place, &Load),
+        letter: (u64, bool),
+        now: Time,
+    ) -> Option<Hold> {
+        self.cluster.links.departures.hold(&self.cluster.links, node, to, letter, now)
+    }
+
+    fn why_away(&self, place: Place) -> String {
+        self.cluster.nodes().away(place).to_string()
+    }
+
     fn send(
         &self,
         node: (&Runtime, Option<&Store>),
         targets: &[Arc<QueueCell>],
         entry: &NewEntry<'_>,
-        source: Option<SourceEntry>,
+        flight: Option<&Flight>,
         now: Time,
     ) -> bool {
-        self.cluster.links.departures.begin(&self.cluster.links, node, targets, entry, source, now)
+        self.cluster.links.departures.begin(&self.cluster.links, node, targets, entry, flight, now)
     }
 
     fn forward_last_message(&self, targets: &[Arc<QueueCell>], entry: &NewEntry<'_>, now: Time) {

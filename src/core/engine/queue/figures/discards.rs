@@ -63,13 +63,6 @@ impl QueueCell {
         }
     }
 
-    /// Counts messages that were leaving this queue and have not arrived, if it was deleted and cannot keep them.
-    pub(crate) fn count_if_deleted(&self, runtime: &Runtime, messages: u64) {
-        if self.with_log(|queue, _| queue.has_decided_deletion()) {
-            self.count_discarded(runtime, DiscardReason::QueueDeleted, messages);
-        }
-    }
-
     /// Counts the entries that the last publish has refused and not dead-lettered, if `is_silent` holds for their
     /// indexes. The publisher of any other entry is notified, and remains responsible for it.
     #[cold]
@@ -98,11 +91,11 @@ impl Queues {
         let queues = self.load();
         let traffic = self.deleted_queue_traffic.total_traffic(&queues).queues;
         let consumed: u64 = queues.values().map(|cell| cell.with_log(|queue, _| queue.consumed())).sum();
-        let sending = self.dead_letter_queues.lock().clone();
-        let deleted = sending.iter().filter(|cell| !queues.contains_key(&cell.id()));
+        let deleted = self.pumps.queues().into_values().filter(|cell| !queues.contains_key(&cell.id()));
         Balance {
             accepted: traffic.entered.messages,
-            held: traffic.depth.messages + deleted.map(|cell| cell.unsent_dead_letters()).sum::<u64>(),
+            held: traffic.depth.messages
+                + deleted.map(|cell| cell.with_log(|queue, _| queue.letters())).sum::<u64>(),
             consumed: consumed + self.deleted_queue_traffic.consumed(),
             passed_on: self.runtime.counters().get(Counter::DeadLettered) + traffic.moved,
         }

@@ -160,7 +160,7 @@ impl DeliveryBudget {
                 _ => READ_AHEAD,
             },
             loads_index: !runtime.pressure().memory(),
-            sends_letters: !memory.holds_back_letters(),
+            marks_letters: runtime.has_format_17(),
             adds_ids: memory.has_room_for_ids(),
             changes_size_rule: true,
             lacks_bytes: false,

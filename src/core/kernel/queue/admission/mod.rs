@@ -7,9 +7,7 @@ mod room;
 
 use crate::command::{Command, CommandLog, NewEntry};
 use crate::delivery::Outcome;
-use crate::effect::DeadLetter;
 use crate::ids::Time;
-use crate::message::DeathReason;
 use crate::queue::deduplication::checking::IdCheck;
 use crate::queue::entries::entry::earlier;
 use crate::queue::features::holding::delay_of;
@@ -342,24 +340,14 @@ impl Queue {
         if admission.is_transacted && !effects.refused.is_empty() {
             return;
         }
-        let (limits, reason) = (&self.state.limits, DeathReason::Displaced);
+        let limits = &self.state.limits;
         if limits.overflow == Some(Overflow::RejectDeadLetter)
             && limits.dead_letter_exchange.is_some()
             && admission.source != Source::KeptTransfer
         {
             for entry in effects.refused.iter().map(|at| &entries[*at as usize]).filter(|it| !it.is_delayed())
             {
-                let message = self.settings.dead_message(limits, &entry.message, reason, turn.now);
-                self.counters.dead_lettered += 1;
-                effects.dead_letters.push(DeadLetter {
-                    queue: self.state.id,
-                    sequence: None,
-                    reason,
-                    alternate: None,
-                    message,
-                    expires: Time(0),
-                    taken_by: None,
-                });
+                self.dead_letter_refused(&entry.message, turn.now);
             }
         }
         let duplicates = effects.duplicates.len() as u32;

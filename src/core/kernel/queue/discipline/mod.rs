@@ -353,19 +353,6 @@ impl Discipline {
         }
     }
 
-    /// Asks the store for that entry's message. The messages after it in a fair queue may have other keys, and stay.
-    pub(crate) fn fetch_to_displace(
-        &self,
-        contents: &mut Contents,
-        entry_index: EntryIndex,
-        effects: &mut Effects,
-    ) {
-        match self.0.as_deref() {
-            Some(Kind::Fair) => _ = contents.fetch_one(entry_index, effects),
-            _ => contents.fetch_message(entry_index, effects),
-        }
-    }
-
     /// Ends the groups and last values of a deleted queue that hands on its messages. Returns the last values.
     pub(crate) fn drop_indexes(&mut self) -> Option<Box<Keys>> {
         let ordered = self.ordered_mut()?;

@@ -60,7 +60,7 @@ pub struct Contents {
     pub(crate) unsettled: Volume,
     /// About to be removed.
     pub(crate) leaving: Volume,
-    /// The part of `leaving` that waits for unavailable targets.
+    /// The part of `leaving` that waits for targets or for the store.
     pub(crate) set_aside: Volume,
     /// Bytes of all messages that were let in, including those that went to a consumer without becoming an
     /// entry.

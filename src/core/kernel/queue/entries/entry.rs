@@ -1,7 +1,7 @@
 //! One message in a queue. An entry takes 48 bytes, whatever the size of its message.
 
 use crate::ids::{Sequence, Time};
-use crate::message::Message;
+use crate::message::{DeathReason, Message};
 use std::sync::Arc;
 
 /// Where the message of an entry is.
@@ -30,10 +30,8 @@ pub(crate) const ACQUIRED: u8 = 2;
 pub(crate) const LEAVING: u8 = 4;
 /// The store was asked for the message.
 pub(crate) const FETCHING: u8 = 8;
-/// The entry is leaving, and its dead letter waits for a target that is unavailable.
+/// The entry is leaving, but waits for a target or for the store, and does not hold up others.
 pub(crate) const SET_ASIDE: u8 = 16;
-/// The entry's latest dead letter went to the alternate exchange.
-pub(crate) const TO_ALTERNATE: u8 = 32;
 /// The store has the message only to save memory, and a restart drops it.
 pub(crate) const SPILLED: u8 = 64;
 /// The message was read from the store for a purpose that may not be fulfilled yet.
@@ -41,6 +39,21 @@ pub(crate) const LOADED: u8 = 128;
 
 /// Each of these flags makes an entry not ready.
 const HELD: u8 = ACQUIRED | LEAVING;
+
+/// The counts of failed deliveries that say instead that the entry is a dead letter. These values are stored.
+const MARKS: [(u16, DeathReason); 2] =
+    [(65_533, DeathReason::DeliveryLimit), (65_534, DeathReason::Rejected)];
+
+/// The count of failed deliveries that marks a dead letter. Other reasons need no mark, because they recur.
+pub(crate) fn mark_of(reason: DeathReason) -> Option<u16> {
+    MARKS.iter().find(|(_, it)| *it == reason).map(|(mark, _)| *mark)
+}
+
+/// Adds to a count of failed deliveries, which ends below the marks.
+#[inline]
+pub(crate) fn add_failures(count: u16, more: u16) -> u16 {
+    count.saturating_add(more).min(MARKS[0].0 - 1).max(count)
+}
 
 /// An entry of a queue.
 #[derive(Clone, Debug)]
@@ -83,6 +96,12 @@ impl Entry {
     #[inline]
     pub(crate) fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0
+    }
+
+    /// Why the entry is a dead letter, if its log says so.
+    #[inline]
+    pub(crate) fn marked_reason(&self) -> Option<DeathReason> {
+        MARKS.iter().find(|(mark, _)| *mark == self.delivery_count).map(|(_, reason)| *reason)
     }
 
     /// Whether a restart would lose the message.

@@ -3,13 +3,11 @@
 
 use crate::command::CommandLog;
 use crate::delay::{EXCHANGE_DELAY, exchange_delay};
-use crate::effect::DeadLetter;
-use crate::ids::{QueueId, Time};
-use crate::message::{DeathReason, HeadEdit, HeadReader, Message, MessageView};
+use crate::ids::Time;
+use crate::message::{HeadEdit, HeadReader, Message, MessageView};
 use crate::properties::Field;
-use crate::queue::entries::contents::EntryIndex;
 use crate::queue::entries::entry::earlier;
-use crate::queue::{Queue, Turn};
+use crate::queue::{Cause, Queue, Turn};
 use crate::value::Value;
 use std::sync::Arc;
 
@@ -34,7 +32,7 @@ pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader) -> Ar
 }
 
 /// When a message expires that is routed now. Its time to live only begins now, but an absolute time is not postponed.
-fn expiry_of(message: &MessageView<'_>, reader: &dyn HeadReader, now: Time) -> Time {
+pub(crate) fn expiry_of(message: &MessageView<'_>, reader: &dyn HeadReader, now: Time) -> Time {
     if message.overlay.is_some_and(|overlay| overlay.expiry_removed) {
         return Time(0);
     }
@@ -59,35 +57,10 @@ impl Queue {
         {
             return;
         }
-        while self.state.contents.may_send_more(1)
+        while self.state.may_send_more(1)
             && let Some(entry_index) = self.state.contents.next_ready()
         {
-            let Some(letter) = self.release_letter(entry_index, Vec::new(), turn.now) else {
-                return self.state.contents.fetch_message(entry_index, turn.effects);
-            };
-            turn.effects.dead_letters.push(letter);
-            self.state.contents.mark_leaving(entry_index);
+            self.send_entry(entry_index, Cause::Due, turn.now);
         }
-    }
-
-    /// `None` if this is no holding queue, or only the store has the message.
-    pub(crate) fn release_letter(
-        &self,
-        entry_index: EntryIndex,
-        taken_by: Vec<QueueId>,
-        now: Time,
-    ) -> Option<DeadLetter> {
-        let (exchange, message) = (self.delayed_exchange()?, self.state.contents.message(entry_index)?);
-        let reader = self.settings.readers.of(message.origin);
-
-        Some(DeadLetter {
-            queue: self.state.id,
-            sequence: Some(self.state.contents.at(entry_index).sequence),
-            reason: DeathReason::Rejected,
-            alternate: Some(Arc::clone(exchange)),
-            message: released(&message, reader),
-            expires: expiry_of(&message, reader, now),
-            taken_by: Some(taken_by),
-        })
     }
 }

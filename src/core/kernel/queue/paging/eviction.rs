@@ -32,8 +32,7 @@ pub enum Activity {
 
 /// Whether the message of an entry has to stay in memory although the store has it.
 fn is_needed(entry: &Entry, activity: Activity) -> bool {
-    // A dead letter may be sent again as late as a second after its message was read.
-    entry.has(LOADED) && !entry.has(ACQUIRED) && (activity == Activity::Reading || entry.has(LEAVING))
+    entry.has(LOADED) && !entry.has(ACQUIRED) && activity == Activity::Reading
 }
 
 impl Paging<'_> {
@@ -46,6 +45,9 @@ impl Paging<'_> {
         let Contents { levels, chunks, shared_bytes, .. } = &mut self.state.contents;
         let mut has_unstored = false;
         for entry in levels.iter_mut().flat_map(PriorityLevel::iter_mut) {
+            if self.keeps_leaving && entry.has(LEAVING) {
+                continue;
+            }
             if entry.position == 0 {
                 has_unstored = true;
             } else if !is_needed(entry, activity) {
@@ -80,7 +82,9 @@ impl Paging<'_> {
                 };
                 first = unstored.find(reaches_limit).map_or(first, |entry| entry.sequence);
             }
-            for entry in level.iter_mut().filter(|entry| entry.position == 0) {
+            for entry in
+                level.iter_mut().filter(|it| it.position == 0 && !(self.keeps_leaving && it.has(LEAVING)))
+            {
                 if let Some(message) =
                     view(chunks, entry).filter(|_| bytes < max_bytes && entry.sequence >= first)
                 {

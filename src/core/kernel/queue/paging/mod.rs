@@ -21,6 +21,8 @@ use crate::queue::state::State;
 pub struct Paging<'q> {
     pub(super) state: &'q mut State,
     pub(super) residency: Residency,
+    /// Whether the messages of leaving entries stay in memory. The letters of an auto-delete queue have to outlive it.
+    pub(super) keeps_leaving: bool,
 }
 
 /// For each entry in the front, a queue needs this many bytes of its memory budget.
@@ -43,6 +45,7 @@ impl Paging<'_> {
             && (entry.priority == 0 || self.state.contents.mixes_levels)
             && entry.is_ready()
             && !entry.has(FETCHING)
+            && entry.marked_reason().is_none()
             && Some(entry.sequence) > last_accepted
     }
 

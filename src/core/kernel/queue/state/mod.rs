@@ -11,7 +11,7 @@ use crate::command::{Activation, Attempt, Command, NewEntry, RecordedEntry, Sequ
 use crate::ids::{QueueId, Sequence, Time};
 use crate::queue::allowance::DelayAdmission;
 use crate::queue::entries::contents::{Contents, EntryIndex};
-use crate::queue::entries::entry::{ACQUIRED, FETCHING, LEAVING, REDELIVERED};
+use crate::queue::entries::entry::{ACQUIRED, FETCHING, LEAVING, REDELIVERED, add_failures};
 use crate::queue::entries::pages::StoredPage;
 use crate::queue::entries::priority_level::PriorityLevel;
 use crate::queue::entries::saved::saved;
@@ -65,6 +65,8 @@ pub struct State {
     pub(crate) emptying: bool,
     /// The queue proposes nothing by itself, and does not know yet which entries its consumers hold.
     pub(crate) frozen: bool,
+    /// Whether the outbound list has used up its memory.
+    pub(crate) has_too_many_letters: bool,
     pub(crate) delay_admission: DelayAdmission,
 }
 
@@ -85,6 +87,7 @@ impl State {
             deleting: false,
             emptying: false,
             frozen: false,
+            has_too_many_letters: false,
             delay_admission: DelayAdmission::All,
         }
     }
@@ -101,7 +104,7 @@ impl State {
                     if attempt != Attempt::None {
                         let entry = contents.at_mut(entry_index);
                         let failed = u16::from(attempt == Attempt::Failed);
-                        entry.delivery_count = entry.delivery_count.saturating_add(failed);
+                        entry.delivery_count = add_failures(entry.delivery_count, failed);
                         entry.flags |= REDELIVERED;
                     }
                     contents.return_to_ready(entry_index, ACQUIRED);
@@ -178,7 +181,7 @@ impl State {
         self.next = self.contents.enqueue(first.max(self.next), entries, positions);
     }
 
-    fn redeliver(&mut self, sequence: Sequence, failures: u16) {
+    pub(crate) fn redeliver(&mut self, sequence: Sequence, failures: u16) {
         if let Some(entry_index) = self.contents.find(sequence) {
             let entry = self.contents.at_mut(entry_index);
             entry.delivery_count = failures;
@@ -262,7 +265,7 @@ impl State {
         (self.proposed, self.proposals) = (self.next, None);
         // The sequences from `next` on may be given again.
         self.backlog.iter_mut().for_each(|backlog| backlog.before = backlog.before.min(self.next));
-        self.contents.page_wanted = false;
+        (self.contents.page_wanted, self.has_too_many_letters) = (false, false);
         self.contents.schedule.iter_mut().for_each(|schedule| schedule.cancel_reservations());
         self.for_each(&EVERYTHING, |contents, entry_index| {
             contents.return_to_ready(entry_index, ACQUIRED);

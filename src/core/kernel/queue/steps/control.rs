@@ -1,6 +1,6 @@
 //! Consumers attach and get credit; the queue is purged, configured or deleted.
 
-use crate::command::{Command, CommandLog, DropReason, count_of, push_sequence};
+use crate::command::{Command, CommandLog, DropReason, push_sequence};
 use crate::ids::{ConnectionId, Sequence, SessionId};
 use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::consumers::selecting::KeyRange;
@@ -174,8 +174,8 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<u64, QueueGone> {
         self.check_usable()?;
-        let mut ids = self.kept_letters.take_kept_letters();
-        let mut purged = count_of(&ids);
+        let letters = self.purge_letters(false, turn);
+        let (mut ids, mut purged) = (Vec::new(), 0);
         for level_index in 0..self.state.contents.levels.len() {
             while let Some(place) = self.state.contents.levels[level_index].next_ready() {
                 let entry_index = EntryIndex { level_index, place };
@@ -201,7 +201,7 @@ impl Queue {
         self.counters.purged += purged;
         turn.effects.discard(DiscardReason::Purged, purged);
         self.finish(turn);
-        Ok(purged)
+        Ok(letters + purged)
     }
 
     /// Delete the queue, and cancel its consumers. Its messages are dropped without being dead-lettered. If
@@ -221,8 +221,7 @@ impl Queue {
             return Err(Refusal::InUse(Resource::Queue, self.settings.name.to_string()).into());
         }
         let messages = self.state.contents.ready.messages + (self.state.proposed.0 - self.state.next.0);
-        let has_letters = !self.kept_letters.is_empty()
-            || (self.keeps_dead_letters() && self.state.contents.set_aside.messages > 0);
+        let has_letters = self.outbound.is_waiting();
         if if_empty && (has_letters || messages + self.delayed().messages + self.state.proposed_delayed() > 0)
         {
             return Err(Refusal::NotEmpty(self.settings.name.to_string()).into());
@@ -258,10 +257,12 @@ impl Queue {
     /// Messages that are on their way to another queue are not discarded here, because they may still arrive.
     fn delete_with_messages<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let delayed = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
-        let kept = count_of(&self.kept_letters.take_kept_letters());
+        let letters = self.detach_letters(turn.now);
         let unread = self.pending.take_unread().len() as u64;
-        turn.effects
-            .discard(DiscardReason::QueueDeleted, self.state.undecided_messages() + delayed + kept + unread);
+        turn.effects.discard(
+            DiscardReason::QueueDeleted,
+            self.state.undecided_messages() + delayed + letters + unread,
+        );
         self.state.deleting = true;
         self.commit(&Command::Delete, turn);
     }

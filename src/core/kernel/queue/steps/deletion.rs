@@ -2,8 +2,8 @@
 //!
 //! 1. [`Queue::delete`] makes further operations fail with [`QueueGone`]. Unsettled messages become ready
 //!    again.
-//! 2. Each step sends the next entries on. It asks the store for messages that are not in memory.
-//! 3. The caller calls [`Queue::departed`] when the target queues have them.
+//! 2. Each step adds the next entries to the outbound list.
+//! 3. They are removed when the target queues have them.
 //! 4. When nothing is left, the deletion is recorded.
 //!
 //! So every message is in the log of this queue or of a target queue, whenever the process ends. After a
@@ -12,10 +12,9 @@
 use crate::command::{Command, CommandLog, push_sequence};
 use crate::ids::Sequence;
 use crate::message::DeathReason;
-use crate::queue::entries::entry::{ACQUIRED, MessageLocation};
+use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::{Queue, QueueGone, Turn};
-use std::sync::Arc;
+use crate::queue::{Cause, Queue, QueueGone, Turn};
 
 impl Queue {
     /// Whether the queue was deleted, and still hands its messages on to its alternate exchange.
@@ -62,26 +61,25 @@ impl Queue {
     /// Send the next entries to the alternate exchange, in delivery order. When nothing is left, delete the
     /// queue.
     pub(crate) fn continue_emptying<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        let Some(alternate) = self.alternate_exchange().cloned() else { return };
+        if self.alternate_exchange().is_none() {
+            return;
+        }
         self.activate_due(turn);
-        while self.state.contents.may_send_more(1) {
+        while self.state.may_send_more(1) {
             let Some(entry_index) = self.state.contents.next_ready() else { break };
             let entry = self.state.contents.at(entry_index);
             if entry.expired_before(self.state.expiry_check(turn.now)) {
                 if !self.expire(entry_index, turn) {
                     break;
                 }
-            } else if matches!(entry.location, MessageLocation::Stored) {
-                self.state.contents.fetch_message(entry_index, turn.effects);
-                break;
             } else {
-                self.dead_letter_to(entry_index, DeathReason::Rejected, Some(Arc::clone(&alternate)), turn);
+                self.send_entry(entry_index, Cause::Alternate(DeathReason::Rejected), turn.now);
             }
         }
-        let was_full = !self.state.contents.may_send_more(1);
+        let was_full = !self.state.may_send_more(1);
         self.flush_drops(turn);
         // If all entries of a step had expired, no departure will cause the next step.
-        turn.effects.more |= was_full && self.state.contents.may_send_more(1);
+        turn.effects.more |= was_full && self.state.may_send_more(1);
         if !self.state.holds_anything() {
             self.state.deleting = true;
             self.commit(&Command::Delete, turn);

@@ -9,13 +9,12 @@ use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::entry::MessageLocation;
 use crate::queue::{DiscardReason, Queue, QueueGone, SharedWindows, State, Turn};
 
 impl State {
     /// Whether expired entries can leave now. They wait if too many dead letters are leaving.
     pub(crate) fn may_expire(&self, steps: u64) -> bool {
-        self.limits.dead_letter_exchange.is_none() || self.contents.may_send_more(steps)
+        self.limits.dead_letter_exchange.is_none() || self.may_send_more(steps)
     }
 }
 
@@ -42,7 +41,6 @@ impl Queue {
         }
         self.dispatch_offered(turn);
         self.activate_due(turn);
-        self.retry_kept_letters(turn);
         if self.ids.deadline(&self.state).is_some_and(|time| time <= turn.now) {
             self.ids.clear(&mut self.state, turn.log);
         }
@@ -88,9 +86,7 @@ impl Queue {
     pub(crate) fn idle_end(&self) -> Option<Time> {
         let expires = self.state.limits.expires?;
         // Dead letters that wait for their target would be deleted with the queue.
-        let contents = &self.state.contents;
-        let waiting = if self.keeps_dead_letters() { contents.leaving } else { contents.set_aside };
-        (self.consumers.len() == 0 && !self.state.emptying && waiting.messages == 0)
+        (self.consumers.len() == 0 && !self.state.emptying && self.outbound.len() == 0)
             .then(|| self.last_used.after_milliseconds(expires))
     }
 
@@ -136,41 +132,32 @@ impl Queue {
         }
     }
 
-    /// Expire a ready entry. False if it has to wait for its message, for memory, or for other dead letters to leave.
+    /// Expire a ready entry. False if it has to wait for other dead letters to leave.
     pub(crate) fn expire<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,
     ) -> bool {
-        let entry = self.state.contents.at(entry_index);
-        // A dead letter is a copy, also of a message that many queues share. Reading a message reserves its bytes.
-        let is_letter = self.state.limits.dead_letter_exchange.is_some();
-        let is_copied = is_letter && !matches!(entry.location, MessageLocation::Stored);
-        self.state.may_expire(1)
-            && (!is_letter || turn.effects.allowance.admits_letter())
-            && (!is_copied || turn.effects.allowance.reserve(entry.size))
-            && self.expire_at_once(entry_index, turn)
+        let may_expire = self.state.may_expire(1);
+        if may_expire {
+            self.expire_at_once(entry_index, turn);
+        }
+        may_expire
     }
 
-    /// Expire a ready entry, however many dead letters are leaving. False if its message must be fetched
-    /// first.
+    /// Expire a ready entry, however many dead letters are leaving.
     pub(crate) fn expire_at_once<L: CommandLog, W>(
         &mut self,
         entry_index: EntryIndex,
         turn: &mut Turn<'_, L, W>,
-    ) -> bool {
+    ) {
         if self.state.limits.dead_letter_exchange.is_some() {
-            if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
-                self.state.contents.fetch_message(entry_index, turn.effects);
-                return false;
-            }
             self.dead_letter(entry_index, DeathReason::Expired, turn);
         } else {
             push_sequence(&mut turn.effects.scratch.expired, self.state.contents.at(entry_index).sequence);
             self.state.contents.mark_leaving(entry_index);
         }
         self.counters.expired += 1;
-        true
     }
 
     /// Drop stored pages that have expired without reading them, because their messages are not needed.

@@ -2,15 +2,11 @@
 
 use crate::command::{Command, CommandLog, DropReason, count_of, sequences_of};
 use crate::ids::Time;
-use crate::queue::entries::entry::{FETCHING, earlier};
+use crate::queue::entries::entry::earlier;
 use crate::queue::{DiscardReason, Queue, Turn};
 
 /// How long an empty queue keeps its memory, in milliseconds.
 const TRIM_AFTER: u64 = 1000;
-
-/// Milliseconds between the ticks of a queue whose expired message waits for memory to become a dead letter. The caller
-/// ticks it earlier if there is memory.
-const OVERDUE_RETRY: u64 = 250;
 
 impl Queue {
     /// End a step: drop what has expired or is over the limits, record what was decided, and set the next
@@ -20,7 +16,7 @@ impl Queue {
             keys.drop_replaced(&mut self.state, &mut turn.effects.scratch.replaced);
         }
         if self.pending.has_unread() {
-            self.continue_unread_settlements(turn);
+            self.continue_unread_requeues(turn);
         }
         if self.state.frozen {
             return self.flush_drops(turn);
@@ -60,9 +56,6 @@ impl Queue {
         }
         turn.effects.deadline =
             self.deadline().into_iter().chain(self.state.backlog_deadline(turn.now)).min();
-        if turn.effects.allowance.lacks_bytes && turn.effects.deadline.is_some_and(|due| due <= turn.now) {
-            turn.effects.deadline = Some(turn.now.after_milliseconds(OVERDUE_RETRY));
-        }
         if self.extended.0.is_some() && !self.state.emptying {
             self.delete_if_empty(turn);
             self.extended.check_thresholds(&self.state.contents, turn.now, turn.effects);
@@ -82,19 +75,13 @@ impl Queue {
             let contents = &mut self.state.contents;
             let heads = if contents.awaited_page().is_some() { 0 } else { contents.head_levels() };
             for level in self.state.contents.levels.iter_mut().take(heads) {
-                // If the message is being fetched, its arrival continues the expiry.
-                if let Some(place) = level.next_ready()
-                    && !level.at(place).has(FETCHING)
-                {
+                if let Some(place) = level.next_ready() {
                     next = earlier(next, level.at(place).expires);
                 }
             }
         }
         if let Some(due) = self.state.contents.activation_deadline() {
             next = earlier(next, due);
-        }
-        if let Some(kept) = &self.kept_letters.0 {
-            next = earlier(next, kept.retry_at);
         }
         if let Some(end) = self.idle_end() {
             next = earlier(next, end);

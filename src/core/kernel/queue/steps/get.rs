@@ -49,10 +49,11 @@ impl Queue {
                 return Err(Got::Empty);
             }
             expired += 1;
-            if expired > STEP_LIMIT || !self.expire_at_once(entry_index, turn) {
+            if expired > STEP_LIMIT {
                 turn.effects.more = true;
                 return Err(Got::Waiting);
             }
+            self.expire_at_once(entry_index, turn);
         }
     }
 

@@ -58,12 +58,13 @@ impl Queue {
                 turn.effects.more = true;
                 break;
             }
+            // A long queue would otherwise load all its pages. The departure of letters causes the next step.
+            let is_stored = matches!(contents.at(entry_index).location, MessageLocation::Stored);
+            if dead_letter && is_stored && !self.state.may_send_more(1) {
+                break;
+            }
             displaced += 1;
             if dead_letter {
-                if matches!(self.state.contents.at(entry_index).location, MessageLocation::Stored) {
-                    self.discipline.fetch_to_displace(&mut self.state.contents, entry_index, turn.effects);
-                    break;
-                }
                 self.dead_letter(entry_index, DeathReason::Displaced, turn);
             } else {
                 push_sequence(

@@ -8,7 +8,6 @@
 //! - `pending/`: settlements that are not carried out yet.
 
 pub(crate) mod control;
-pub(crate) mod dead_letter;
 pub(crate) mod deletion;
 pub(crate) mod detaching;
 pub(crate) mod expiry;

@@ -59,7 +59,7 @@ impl Queue {
     }
 
     /// Take those of these messages that are ready, to put them into another queue. They stay here as leaving
-    /// until [`Queue::departed`] or [`Queue::stay`] is called. A message that only the store has is fetched,
+    /// until [`Queue::moved`], [`Queue::begin_remote_move`] or [`Queue::stay`] is called. A message that only the store has is fetched,
     /// and is not taken this time.
     ///
     /// # Errors
@@ -88,6 +88,26 @@ impl Queue {
         }
         self.finish(turn);
         Ok(moving)
+    }
+
+    /// Remove messages from [`Queue::move_out`], because their target queues have them, or there is no target.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if nothing is left of the queue.
+    pub fn moved<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        sequences: &[Sequence],
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        self.check_exists()?;
+        let mut ids = Vec::new();
+        sequences.iter().for_each(|sequence| push_sequence(&mut ids, *sequence));
+        if !ids.is_empty() {
+            self.drop_departed(&ids, DropReason::Moved, turn);
+        }
+        self.dispatch(turn);
+        self.finish(turn);
+        Ok(())
     }
 
     /// Make messages ready again that were leaving. They keep their places.

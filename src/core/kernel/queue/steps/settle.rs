@@ -8,9 +8,8 @@ use crate::ids::{Sequence, Time};
 use crate::message::{DeathReason, Message};
 use crate::queue::delivery_batch::BROWSED;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::entry::ACQUIRED;
+use crate::queue::entries::entry::{ACQUIRED, add_failures};
 use crate::queue::steps::pending::late::Claimed;
-use crate::queue::steps::pending::unread::Disposal;
 use crate::queue::{Delivered, DiscardReason, Queue, QueueGone, SharedWindows, Turn};
 
 impl Queue {
@@ -172,7 +171,7 @@ impl Queue {
             Outcome::Rejected => {
                 self.counters.rejected += 1;
                 if dead_letter || self.alternate_exchange().is_some() {
-                    self.dispose(entry_index, Disposal::DeadLetter(DeathReason::Rejected), turn);
+                    self.dead_letter(entry_index, DeathReason::Rejected, turn);
                 } else {
                     push_sequence(&mut turn.effects.scratch.rejected, sequence);
                 }
@@ -195,14 +194,14 @@ impl Queue {
                         && self.state.limits.requeue_at_tail == Some(true)
                         && !self.discipline.keeps_order(&self.state)
                     {
-                        self.dispose(entry_index, Disposal::RequeueAtTail, turn);
+                        self.requeue_at_tail_when_read(entry_index, turn);
                     } else {
                         push_sequence(&mut turn.effects.scratch.returned, sequence);
                     }
                 } else {
                     self.counters.exhausted += 1;
                     if dead_letter {
-                        self.dispose(entry_index, Disposal::DeadLetter(DeathReason::DeliveryLimit), turn);
+                        self.dead_letter(entry_index, DeathReason::DeliveryLimit, turn);
                     } else {
                         push_sequence(&mut turn.effects.scratch.exhausted, sequence);
                         self.state.contents.mark_leaving(entry_index);
@@ -221,7 +220,7 @@ impl Queue {
         let contents = &mut self.state.contents;
         let Some(message) = contents.message(entry_index).map(|message| message.to_shared()) else { return };
         let entry = contents.at(entry_index);
-        let (old, failures) = (SequenceRange::one(entry.sequence), entry.delivery_count.saturating_add(1));
+        let (old, failures) = (SequenceRange::one(entry.sequence), add_failures(entry.delivery_count, 1));
         let priority = contents.levels[entry_index.level_index].number;
         let copy =
             NewEntry { message: Message::view(&message), expires: entry.expires, due: Time(0), priority };
@@ -241,33 +240,5 @@ impl Queue {
         self.consumers.renumber_declined(ids, first);
         self.pending.renumber(ids, first);
         self.state.proposed.0 += count_of(ids);
-    }
-
-    /// Remove messages that were leaving, because their target queues have them, or there is no target.
-    ///
-    /// # Errors
-    /// [`QueueGone`] if nothing is left of the queue.
-    pub fn departed<L: CommandLog, W: SharedWindows>(
-        &mut self,
-        sequences: &[Sequence],
-        reason: DropReason,
-        turn: &mut Turn<'_, L, W>,
-    ) -> Result<(), QueueGone> {
-        self.check_exists()?;
-        let mut ids = Vec::new();
-        for &sequence in sequences {
-            push_sequence(&mut ids, sequence);
-        }
-        if !ids.is_empty() {
-            if reason == DropReason::Moved {
-                self.seldom_counters.get_or_insert_default().moved += count_of(&ids);
-            }
-            self.kept_letters.note_departure();
-            // Expired entries may have waited for these to leave, and consumers for the entries behind.
-            turn.effects.more |= !self.state.may_expire(1);
-            self.commit(&Command::Drop { ids: &ids, reason }, turn);
-        }
-        self.finish(turn);
-        Ok(())
     }
 }

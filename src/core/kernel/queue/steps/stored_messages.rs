@@ -29,7 +29,7 @@ impl Queue {
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
         self.restore_messages(messages);
-        self.send_loaded_letters(turn);
+        self.outbound.note_read();
         self.dispatch_offered(turn);
         self.dispatch(turn);
         self.finish(turn);
@@ -79,6 +79,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<(), QueueGone> {
         self.check_exists()?;
+        self.outbound.note_read();
         let mut ids = Vec::new();
         for Fetch { sequence, position, .. } in fetches {
             let Some(entry_index) = self.state.contents.find(*sequence) else { continue };

@@ -1,6 +1,5 @@
 //! Queues are deleted and purged, and messages are moved.
 
-use crate::command::DropReason;
 use crate::effect::Attached;
 use crate::ids::{ConnectionId, ConsumerId, Sequence, SessionId};
 use crate::queue::tests::model::harness::*;
@@ -26,7 +25,7 @@ fn deletion_checks_its_conditions_and_is_final() {
     let cancelled =
         Attached { slot, connection: ConnectionId(4), session: SessionId(1), consumer: ConsumerId(4) };
     assert_eq!(bench.effects.cancelled, [cancelled]);
-    assert!(bench.effects.dead_letters.is_empty(), "deletion dead-letters nothing");
+    assert!(bench.letters.is_empty(), "deletion dead-letters nothing");
     assert_eq!(bench.effects.deadline, None);
     assert!(bench.queue.is_gone());
     assert_eq!(delete(&mut bench, false, false), Err(QueueError::QueueGone(QueueGone)));
@@ -109,7 +108,7 @@ fn messages_are_picked_by_a_filter_for_purging_and_moving() {
     assert_eq!((texts.len(), &texts[0][..], &texts[14][..]), (15, "599", "1999"));
     assert_eq!((bench.queue.ready().messages, bench.queue.leaving().messages), (1979, 15));
     let (gone, back) = mover.split_at(10);
-    bench.step(|queue, turn| queue.departed(gone, DropReason::Moved, turn)).expect("it exists");
+    bench.depart(gone);
     bench.step(|queue, turn| queue.stay(back, turn)).expect("it exists");
     assert_eq!((bench.queue.ready().messages, bench.queue.leaving().messages), (1984, 0));
     bench.attach(1, &ConsumerSettings::default()).expect("nobody is there");

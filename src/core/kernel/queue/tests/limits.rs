@@ -1,6 +1,5 @@
 //! The limits of a queue, and what happens above them.
 
-use crate::command::DropReason;
 use crate::extensions::Extensions;
 use crate::ids::Sequence;
 use crate::message::DeathReason;
@@ -92,7 +91,7 @@ fn a_full_queue_refuses_by_index() {
     bench.publish_bodies(&["e", "f"]);
     assert_eq!(bench.effects.refused, [1], "one place was free");
     assert_eq!(bench.queue.counters().refused, 3);
-    assert!(bench.effects.dead_letters.is_empty());
+    assert!(bench.letters.is_empty());
 }
 
 #[test]
@@ -150,7 +149,7 @@ fn displaced_messages_stay_until_their_target_queues_have_them() {
     assert_eq!(bench.dead_letters(), [expected]);
     assert_eq!((bench.queue.ready().messages, bench.queue.leaving().messages), (1, 1));
     let kept = bench.queue.snapshot().entries.len();
-    bench.step(|queue, turn| queue.departed(&[Sequence(1)], DropReason::Displaced, turn)).expect("it exists");
+    bench.depart(&[Sequence(1)]);
     assert_eq!((kept, bench.queue.snapshot().entries.len()), (2, 1));
     assert_eq!(bench.queue.leaving().messages, 0);
 }

@@ -123,8 +123,8 @@ fn an_expired_message_waits_for_memory_to_become_a_dead_letter() {
     bench.now = expires.after_milliseconds(1);
     bench.effects.allowance = Allowance { large_above: 8, large_bytes: 0, ..Allowance::default() };
     bench.tick();
-    assert!(bench.effects.dead_letters.is_empty() && bench.effects.allowance.lacks_bytes);
-    assert!(bench.effects.deadline > Some(bench.now), "a deadline in the past would keep the timer busy");
+    assert!(bench.letters.is_empty() && bench.effects.allowance.lacks_bytes);
+    assert!(bench.queue.letters_due() > Some(bench.now), "an attempt at once would keep the pump busy");
     bench.effects.allowance = Allowance { large_above: 8, large_bytes: 1, ..Allowance::default() };
     bench.tick();
     assert_eq!(bench.dead_letters().len(), 1);

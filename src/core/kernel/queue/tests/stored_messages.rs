@@ -135,7 +135,7 @@ fn expired_stored_messages_are_read_only_to_be_dead_lettered() {
         page_out(&mut bench.queue, &[(Sequence(1), 1)]);
         bench.now = bench.now.after_milliseconds(20);
         bench.tick();
-        assert_eq!(bench.queue.ready().messages, u64::from(dead_letter));
+        assert_eq!((bench.queue.ready().messages, bench.queue.leaving().messages), (0, dead_letter.into()));
         assert_eq!(bench.effects.fetches.len(), usize::from(dead_letter));
         if dead_letter {
             load(&mut bench, &[(1, "a")]);

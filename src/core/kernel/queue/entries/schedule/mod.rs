@@ -212,7 +212,7 @@ impl Contents {
         for sequence in sequences_of(ids) {
             let Some(index) = self.find(sequence) else { continue };
             let mut entry = SavedEntry { due, redelivered: true, ..self.saved(self.at(index)) };
-            entry.delivery_count = entry.delivery_count.saturating_add(1);
+            entry.delivery_count = crate::queue::entries::entry::add_failures(entry.delivery_count, 1);
             if let Some(message) = self.message(index).filter(|_| !self.leaves_to_store(entry.position)) {
                 entry.message = SavedMessage::Here(message.to_shared());
             }

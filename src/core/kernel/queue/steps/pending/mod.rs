@@ -9,7 +9,7 @@ use crate::ids::{Sequence, Time};
 use crate::queue::turn::Delivered;
 use late::LateMessages;
 use std::collections::BTreeMap;
-use unread::UnreadSettlements;
+use unread::UnreadRequeues;
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingSettlements(Option<Box<Lists>>);
@@ -19,7 +19,7 @@ pub(crate) struct Lists {
     /// They wait for the end of their transactions.
     pub(crate) prepared: BTreeMap<u64, Prepared>,
     /// They wait for their messages to be read.
-    pub(crate) unread: UnreadSettlements,
+    pub(crate) unread: UnreadRequeues,
     /// They have not arrived, and their deliveries have timed out.
     pub(crate) late: LateMessages,
 }
@@ -54,7 +54,7 @@ impl PendingSettlements {
         self.0.iter_mut().for_each(|lists| lists.late.renumber(ids, first));
     }
 
-    pub(crate) fn take_unread(&mut self) -> UnreadSettlements {
+    pub(crate) fn take_unread(&mut self) -> UnreadRequeues {
         self.change(|lists| std::mem::take(&mut lists.unread))
     }
 }

@@ -91,8 +91,8 @@ fn with_alternate(limits: Limits) -> QueueSettings {
 }
 
 fn alternates(bench: &mut Bench) -> Vec<Option<String>> {
-    let to = |letter: &crate::effect::DeadLetter| letter.alternate.as_deref().map(str::to_owned);
-    bench.effects.dead_letters.iter().map(to).collect()
+    let to = |letter: &crate::queue::DeadLetter| letter.alternate.as_deref().map(str::to_owned);
+    bench.letters.iter().map(to).collect()
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn rejected_and_displaced_messages_go_to_the_alternate_exchange_unchanged() {
     let mut bench = Bench::new(&with_alternate(ring));
     bench.publish_bodies(&["a", "b"]);
     assert_eq!(alternates(&mut bench), [Some("alt".to_owned())]);
-    let added = bench.effects.dead_letters[0].message.overlay.clone().unwrap_or_default();
+    let added = bench.letters[0].message.overlay.clone().unwrap_or_default();
     assert!(added.deaths.is_empty() && added.headers.is_empty(), "nothing of it is told");
     assert_eq!(bench.dead_letters()[0].1, DeathReason::Displaced);
     bench.attach(1, &acking(9)).expect("nobody is alone");
@@ -130,7 +130,7 @@ fn a_dead_letter_exchange_comes_before_the_alternate() {
     bench.deliveries();
     bench.settle(1, "a", Outcome::Rejected);
     assert_eq!(alternates(&mut bench), [None]);
-    assert_eq!(&*bench.effects.dead_letters[0].message.exchange, "dlx");
+    assert_eq!(&*bench.letters[0].message.exchange, "dlx");
 }
 
 fn flush(bench: &mut Bench) -> bool {

@@ -102,7 +102,7 @@ fn annotations_are_merged_up_to_their_limit_and_reach_the_dead_letter() {
         assert_eq!(set_credit(&mut bench, 9, false), "a");
         modify(&mut bench, is_last, key, value);
     }
-    let annotations = &bench.effects.dead_letters[0].message.overlay.as_ref().unwrap().annotations;
+    let annotations = &bench.letters[0].message.overlay.as_ref().unwrap().annotations;
     assert_eq!(
         Vec::from_iter(annotations.iter().map(|(key, value)| (&**key, value[0]))),
         [("x", b'3'), ("y", b'2')]

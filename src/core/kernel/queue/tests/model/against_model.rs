@@ -2,11 +2,11 @@
 //! the same state again.
 
 use super::harness::*;
-use crate::command::{CommandLog, DropReason, NewEntry, NoLog, RecordedCommand};
+use crate::command::{CommandLog, NewEntry, NoLog, RecordedCommand};
 use crate::effect::{DeliveryCursor, Slot};
 use crate::extensions::Extensions;
 use crate::ids::{QueueId, Sequence, SessionId, Time};
-use crate::message::{DeathReason, Message};
+use crate::message::Message;
 use crate::queue::Queue;
 use crate::queue::tests::model::snapshot::Snapshot;
 use crate::queue::tests::model::{Model, Outcomes};
@@ -98,7 +98,7 @@ struct Pair<L> {
     slots: BTreeMap<u32, Slot>,
     bodies: usize,
     next_consumer: u32,
-    leaving: Vec<(Sequence, DropReason)>,
+    leaving: Vec<Sequence>,
 }
 
 impl<L: CommandLog> Pair<L> {
@@ -195,10 +195,8 @@ impl<L: CommandLog> Pair<L> {
             }
             Op::Depart => {
                 self.model.depart();
-                for (sequence, reason) in std::mem::take(&mut self.leaving) {
-                    self.bench
-                        .step(|queue, turn| queue.departed(&[sequence], reason, turn))
-                        .expect("it exists");
+                for sequence in std::mem::take(&mut self.leaving) {
+                    self.bench.depart(&[sequence]);
                 }
                 self.bench.tick();
                 self.model.tick(self.bench.now);
@@ -237,17 +235,9 @@ impl<L: CommandLog> Pair<L> {
             outcomes.got = Some((given, delivery.remaining));
         }
         outcomes.refused.clone_from(&effects.refused);
-        for letter in &effects.dead_letters {
-            outcomes.dead.push((text_of(&Message::view(&letter.message)), letter.reason));
-            if let Some(sequence) = letter.sequence {
-                let reason = match letter.reason {
-                    DeathReason::Expired => DropReason::Expired,
-                    DeathReason::Rejected => DropReason::Rejected,
-                    DeathReason::Displaced => DropReason::Displaced,
-                    DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
-                };
-                self.leaving.push((sequence, reason));
-            }
+        for letter in self.bench.letters.drain(..) {
+            outcomes.dead.push((text_of(&Message::view(&letter.message)), letter.reason()));
+            self.leaving.extend(letter.sequence);
         }
         effects.clear(1 << 16);
         outcomes

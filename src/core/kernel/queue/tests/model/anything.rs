@@ -9,7 +9,7 @@ use crate::delivery_limits::{DeliveryLimits, Rate};
 use crate::effect::{DeliveryCursor, Slot};
 use crate::extensions::{Alerts, Extensions, Hysteresis, Marks};
 use crate::ids::{ConnectionId, QueueId, Sequence, SessionId};
-use crate::message::{DeathReason, MessageView};
+use crate::message::MessageView;
 use crate::queue::delivery_batch::BROWSED;
 use crate::queue::{Delivered, Queue, QueueError};
 use crate::selector::Selector;
@@ -260,8 +260,8 @@ impl World {
                 self.bench.tick();
             }
             Op::Depart => {
-                for (sequence, reason) in std::mem::take(&mut self.leaving) {
-                    self.step(|queue, turn| queue.departed(&[sequence], reason, turn));
+                for (sequence, _) in std::mem::take(&mut self.leaving) {
+                    self.bench.depart(&[sequence]);
                 }
             }
             Op::Stay => {
@@ -461,21 +461,15 @@ impl World {
             }
         }
         let effects = &mut self.bench.effects;
-        for letter in &effects.dead_letters {
-            let reason = match letter.reason {
-                DeathReason::Expired => DropReason::Expired,
-                DeathReason::Rejected => DropReason::Rejected,
-                DeathReason::Displaced => DropReason::Displaced,
-                DeathReason::DeliveryLimit => DropReason::DeliveryLimit,
-            };
-            self.leaving.extend(letter.sequence.map(|sequence| (sequence, reason)));
-        }
+        let letters = std::mem::take(&mut self.bench.letters);
+        self.leaving
+            .extend(letters.iter().filter_map(|letter| Some((letter.sequence?, letter.cause.into()))));
         self.removed += effects.discarded.iter().map(|(_, messages)| messages).sum::<u64>();
-        self.removed += effects.dead_letters.iter().filter(|letter| letter.sequence.is_some()).count() as u64;
+        self.removed += letters.iter().filter(|letter| letter.sequence.is_some()).count() as u64;
         for fetch in &effects.fetches {
             assert!(self.fetching.insert(fetch.sequence), "{fetch:?} was asked for already");
         }
-        self.trace.push(format!("{op:?}: {seen:?} {:?} {:?}", effects.dead_letters, effects.deadline));
+        self.trace.push(format!("{op:?}: {seen:?} {letters:?} {:?}", effects.deadline));
         effects.clear(1 << 16);
     }
 
@@ -500,7 +494,9 @@ impl World {
         let reserved = self.reserved.values().flatten();
         let held = self.held.iter().chain(reserved).filter(|(sequence, _)| sequence.0 & BROWSED == 0);
         assert_eq!(queue.unsettled().messages, held.count() as u64, "after {op:?}");
-        assert_eq!(queue.leaving().messages, self.leaving.len() as u64, "after {op:?}");
+        // A letter whose message is being read has not been sent yet.
+        let unsent = queue.leaving().messages - self.leaving.len() as u64;
+        assert_eq!(unsent > 0, queue.letters_due().is_some(), "after {op:?}");
         for (consumer, (_, _, window)) in &self.consumers {
             let reserved = self.reserved.values().flatten();
             let held = self.held.iter().chain(reserved).filter(|(_, by)| *by == Some(*consumer)).count();
@@ -545,6 +541,10 @@ proptest! {
         world.step(|queue, turn| queue.settle(&late, Outcome::Accepted, turn));
         world.run(&Op::Purge);
         world.note(&end);
+        while !world.fetching.is_empty() {
+            world.run(&Op::Load);
+            world.note(&end);
+        }
         world.run(&Op::Depart);
         prop_assert_eq!(world.bench.queue.snapshot().entries, Vec::new());
         world.bench.now = world.bench.now.after_milliseconds(5000);

@@ -7,7 +7,10 @@ use crate::message::{Body, DeathReason, HeadReader, HeadReaders, Message, Messag
 pub(crate) use crate::queue::Source;
 use crate::queue::entries::entry::{ACQUIRED, LEAVING, MessageLocation};
 use crate::queue::entries::message_memory::release_message;
-use crate::queue::{Attachment, Delivered, Got, Queue, QueueError, SharedWindows, Turn};
+use crate::queue::{
+    Attachment, BatchReport, Cause, DeadLetter, Delivered, Got, Lane, LetterAttempt, LetterId, Queue,
+    QueueError, SharedWindows, Turn,
+};
 use crate::session::Outcome;
 use crate::settings::{ConsumerSettings, Limits, QueueSettings};
 use crate::value::Value;
@@ -103,6 +106,11 @@ pub(crate) struct Bench<L = MemoryLog> {
     pub(crate) log: L,
     pub(crate) windows: Windows,
     pub(crate) effects: Effects,
+    /// The letters that the steps have sent. They stay in their attempts until [`Bench::depart`].
+    pub(crate) letters: Vec<DeadLetter>,
+    pub(crate) attempts: BTreeMap<Sequence, LetterId>,
+    /// Whether each step takes the letters that are due.
+    pub(crate) takes_letters: bool,
     pub(crate) now: Time,
     /// What each consumer holds: sequence and body, oldest first.
     pub(crate) held: BTreeMap<u32, Vec<(Sequence, String)>>,
@@ -200,6 +208,9 @@ impl<L: CommandLog> Bench<L> {
             log,
             windows: Windows::default(),
             effects: Effects::default(),
+            letters: Vec::new(),
+            attempts: BTreeMap::new(),
+            takes_letters: true,
             now,
             held: BTreeMap::new(),
             slots: BTreeMap::new(),
@@ -214,7 +225,34 @@ impl<L: CommandLog> Bench<L> {
             windows: &mut self.windows,
             effects: &mut self.effects,
         };
-        step(&mut self.queue, &mut turn)
+        let result = step(&mut self.queue, &mut turn);
+        // The pause of a lane does not matter here.
+        turn.now = self.queue.letters_due().unwrap_or_default().max(self.now);
+        while let Some(batch) =
+            self.takes_letters.then(|| self.queue.take_letters(usize::MAX, &mut turn)).flatten()
+        {
+            self.attempts.extend(batch.letters.iter().filter_map(|it| Some((it.sequence?, it.id))));
+            self.letters.extend(batch.letters);
+        }
+        result
+    }
+
+    /// Ends the attempts of these entries, or their moves, as if their targets had taken them.
+    pub(crate) fn depart(&mut self, sequences: &[Sequence]) {
+        let (mut attempts, mut moved) = (Vec::new(), Vec::new());
+        for sequence in sequences {
+            match self.attempts.remove(sequence) {
+                Some(id) => attempts.push(LetterAttempt { id, ..LetterAttempt::default() }),
+                None => moved.push(*sequence),
+            }
+        }
+        if !moved.is_empty() {
+            self.step(|queue, turn| queue.moved(&moved, turn)).expect("the queue exists");
+        }
+        if !attempts.is_empty() {
+            let report = BatchReport { attempts, max_waiting: u64::MAX, ..BatchReport::default() };
+            self.step(|queue, turn| queue.end_attempts(Lane::New, report, turn));
+        }
     }
 
     pub(crate) fn publish(&mut self, entries: &[NewEntry<'_>]) {
@@ -301,11 +339,19 @@ impl<L: CommandLog> Bench<L> {
     }
 
     pub(crate) fn dead_letters(&mut self) -> Vec<(String, DeathReason, Option<Sequence>)> {
-        self.effects
-            .dead_letters
+        self.letters
             .drain(..)
-            .map(|letter| (text_of(&Message::view(&letter.message)), letter.reason, letter.sequence))
+            .map(|letter| (text_of(&Message::view(&letter.message)), letter.reason(), letter.sequence))
             .collect()
+    }
+}
+
+impl DeadLetter {
+    pub(crate) fn reason(&self) -> DeathReason {
+        let (Cause::Death(reason) | Cause::Alternate(reason)) = self.cause else {
+            panic!("{self:?} has not died")
+        };
+        reason
     }
 }
 

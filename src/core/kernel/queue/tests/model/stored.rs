@@ -113,12 +113,10 @@ impl Stored {
                 bench
                     .step(|queue, turn| queue.page_loaded(page, Some(&pages.0[page as usize]), turn))
                     .unwrap();
-            } else if !bench.effects.dead_letters.is_empty() {
-                for (body, reason, sequence) in bench.dead_letters() {
+            } else if !bench.letters.is_empty() {
+                for (body, _, sequence) in bench.dead_letters() {
                     dead.extend(sequence.map(|_| body));
-                    bench
-                        .step(|queue, turn| queue.departed(sequence.as_slice(), reason.into(), turn))
-                        .unwrap();
+                    bench.depart(sequence.as_slice());
                 }
             } else if take(&mut bench.effects.more) {
                 bench.tick();

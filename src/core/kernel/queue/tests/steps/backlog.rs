@@ -202,9 +202,8 @@ fn dead_letters_of_a_long_queue_leave_in_order() {
         let letters = bench.dead_letters();
         let gone: Vec<Sequence> = letters.iter().filter_map(|(_, _, sequence)| *sequence).collect();
         dead.extend(gone.iter().map(|sequence| sequence.0));
-        let reason = DropReason::Expired;
-        bench.step(|queue, turn| queue.departed(&gone, reason, turn)).expect("it exists");
-        if !store.serve(&mut bench) && bench.effects.dead_letters.is_empty() {
+        bench.depart(&gone);
+        if !store.serve(&mut bench) && bench.letters.is_empty() {
             break;
         }
     }
@@ -249,8 +248,7 @@ fn only_a_few_dead_letters_leave_at_a_time() {
         let gone: Vec<Sequence> =
             bench.dead_letters().iter().filter_map(|(_, _, sequence)| *sequence).collect();
         assert!(gone.len() <= 1024, "{} at once", gone.len());
-        let reason = DropReason::Expired;
-        bench.step(|queue, turn| queue.departed(&gone, reason, turn)).expect("it exists");
+        bench.depart(&gone);
         if std::mem::take(&mut bench.effects.more) {
             bench.tick();
         }

@@ -2,7 +2,7 @@
 
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, Message, Overlay};
-use crate::queue::steps::dead_letter::{DeadLetterOrigin, to_dead_letter};
+use crate::queue::outbound::messages::{DeadLetterOrigin, to_dead_letter};
 use crate::queue::tests::model::harness::*;
 use crate::queue::would_cycle;
 use crate::session::Outcome;
@@ -113,16 +113,16 @@ fn rejected_messages_are_dead_lettered_if_there_is_an_exchange() {
     bench.publish_bodies(&["a", "b"]);
     bench.deliveries();
     bench.settle(1, "a", Outcome::Rejected);
-    let letter = &bench.effects.dead_letters[0];
+    let letter = &bench.letters[0];
     assert_eq!((&*letter.message.exchange, &*letter.message.routing_key), ("dead", "letters"));
-    assert_eq!(letter.reason, DeathReason::Rejected);
+    assert_eq!(letter.reason(), DeathReason::Rejected);
     assert_eq!(bench.bodies(), ["b"], "its consumer has its credit back");
     let mut plain = Bench::plain();
     plain.attach(1, &acking(1)).expect("nobody is there");
     plain.publish_bodies(&["a"]);
     plain.deliveries();
     plain.settle(1, "a", Outcome::Rejected);
-    assert!(plain.effects.dead_letters.is_empty());
+    assert!(plain.letters.is_empty());
     assert!(plain.queue.snapshot().entries.is_empty());
 }
 

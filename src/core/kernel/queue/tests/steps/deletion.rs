@@ -1,6 +1,6 @@
 //! A deleted queue sends its messages to its alternate exchange.
 
-use crate::command::{DropReason, RecordedCommand};
+use crate::command::RecordedCommand;
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::queue::tests::model::harness::*;
@@ -21,9 +21,7 @@ fn depart(bench: &mut Bench) -> Vec<String> {
     let (bodies, sequences): (Vec<_>, Vec<_>) =
         bench.dead_letters().into_iter().map(|(body, _, sequence)| (body, sequence)).unzip();
     let sequences: Vec<Sequence> = sequences.into_iter().flatten().collect();
-    bench
-        .step(|queue, turn| queue.departed(&sequences, DropReason::Rejected, turn))
-        .expect("it waits for the last one");
+    bench.depart(&sequences);
     bodies
 }
 
@@ -131,9 +129,9 @@ fn messages_of_a_deleted_queue_keep_their_expiry() {
     let expires = Time(START.0 + 1000);
     bench.publish(&[crate::command::NewEntry { expires, ..entry("a") }]);
     delete(&mut bench);
-    let letter = &bench.effects.dead_letters[0];
+    let letter = &bench.letters[0];
     assert_eq!((letter.alternate.as_deref(), letter.expires), (Some("heir"), expires));
-    assert_eq!((letter.reason, &*letter.message.exchange), (DeathReason::Rejected, "from"));
+    assert_eq!((letter.reason(), &*letter.message.exchange), (DeathReason::Rejected, "from"));
 }
 
 #[test]

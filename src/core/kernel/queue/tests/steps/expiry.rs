@@ -1,6 +1,6 @@
 //! The time to live of messages and of queues.
 
-use crate::command::{DropReason, NewEntry};
+use crate::command::NewEntry;
 use crate::ids::{Sequence, Time};
 use crate::message::DeathReason;
 use crate::queue::tests::model::harness::*;
@@ -84,7 +84,7 @@ fn expired_messages_are_dead_lettered_in_short_steps() {
         assert_eq!((some.len(), some[0].1), (bench.queue.leaving().messages as usize, DeathReason::Expired));
         assert_eq!(bench.queue.ready().messages, left, "the others wait until these have left");
         let gone: Vec<Sequence> = some.iter().filter_map(|letter| letter.2).collect();
-        bench.step(|queue, turn| queue.departed(&gone, DropReason::Expired, turn)).expect("it exists");
+        bench.depart(&gone);
     }
     assert!(bench.queue.snapshot().entries.is_empty());
 }

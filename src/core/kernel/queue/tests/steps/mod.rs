@@ -5,6 +5,7 @@ pub(crate) mod copying;
 pub(crate) mod dead_letter;
 pub(crate) mod deletion;
 pub(crate) mod expiry;
+pub(crate) mod outbound;
 pub(crate) mod replicas;
 pub(crate) mod timeouts;
 pub(crate) mod transactions;

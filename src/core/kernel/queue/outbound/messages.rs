@@ -1,22 +1,14 @@
-//! Dead letters: messages that leave a queue for its dead-letter exchange or its alternate exchange.
+//! The message that the targets of a letter get.
 
-pub(crate) mod kept;
-pub(crate) mod waiting;
-
-use crate::command::{Command, CommandLog};
-use crate::effect::DeadLetter;
+use super::list::Content;
+use super::{Cause, DeadLetter, LetterId};
 use crate::ids::Time;
 use crate::message::{Death, DeathReason, HeadReader, History, Message, MessageView, Overlay};
-use crate::queue::allowance::STEP_LIMIT;
-use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::entry::TO_ALTERNATE;
+use crate::queue::Queue;
+use crate::queue::features::holding::{expiry_of, released};
 use crate::queue::step_settings::StepSettings;
-use crate::queue::{Contents, Queue, Turn};
 use crate::settings::Limits;
 use std::sync::Arc;
-
-/// Bytes of bodies that may be leaving at a time, roughly. One message may always leave, however long it is.
-const BYTES_ON_THE_WAY: u64 = 8 << 20;
 
 /// Where and why a message was dead-lettered, and where it goes.
 #[derive(Clone, Copy, Debug)]
@@ -132,16 +124,6 @@ pub fn would_cycle(overlay: &Overlay, queue: &str, published: impl FnOnce() -> H
     published().deaths.iter().find(is_same).is_none_or(|before| before.count != count)
 }
 
-impl Contents {
-    /// Whether another message may leave, if the messages of `steps` steps may be leaving at a time. A queue
-    /// of any length may expire at once, and its dead letters are in memory until their target queues have
-    /// recorded them.
-    pub(crate) fn may_send_more(&self, steps: u64) -> bool {
-        self.leaving.messages - self.set_aside.messages < steps * STEP_LIMIT as u64
-            && self.leaving.bytes - self.set_aside.bytes < steps * BYTES_ON_THE_WAY
-    }
-}
-
 impl StepSettings {
     /// The message as it is published to the dead-letter exchange.
     pub(crate) fn dead_message(
@@ -162,53 +144,59 @@ impl StepSettings {
     }
 }
 
-impl Queue {
-    /// Asks for an entry to be dead-lettered, and marks it as leaving. Its message is in memory.
-    pub(crate) fn dead_letter<L: CommandLog, W>(
-        &mut self,
-        entry_index: EntryIndex,
-        reason: DeathReason,
-        turn: &mut Turn<'_, L, W>,
-    ) {
-        // The log does not record that an entry is leaving. A new leader may find the entry ready and deliver
-        // it after later messages, which only a redelivery may do.
-        if turn.log.is_handed_over() {
-            let entry = self.state.contents.at(entry_index);
-            // By a count above the limit, a new leader recognises a letter that waits for its target.
-            let is_exhausted = reason == DeathReason::DeliveryLimit && self.keeps_dead_letters();
-            let failures = entry.delivery_count.saturating_add(is_exhausted.into());
-            self.commit(&Command::Redeliver { sequence: entry.sequence, failures }, turn);
+impl DeadLetter {
+    pub(super) fn new(cause: Cause, message: Arc<Message>) -> DeadLetter {
+        DeadLetter {
+            id: LetterId::default(),
+            sequence: None,
+            cause,
+            alternate: None,
+            message,
+            expires: Time(0),
+            is_kept: false,
+            was_routed: false,
+            is_last_attempt: true,
+            reached: Vec::new(),
         }
-        // A dead-letter exchange comes first.
-        let alternate =
-            self.alternate_exchange().filter(|_| self.state.limits.dead_letter_exchange.is_none());
-        self.dead_letter_to(entry_index, reason, alternate.cloned(), turn);
     }
+}
 
-    /// Send an entry to that alternate exchange, or to the dead-letter exchange if `None`, and mark it as
-    /// leaving.
-    pub(crate) fn dead_letter_to<L, W>(
-        &mut self,
-        entry_index: EntryIndex,
-        reason: DeathReason,
-        alternate: Option<Arc<str>>,
-        turn: &mut Turn<'_, L, W>,
-    ) {
-        let flags = &mut self.state.contents.at_mut(entry_index).flags;
-        *flags = if alternate.is_some() { *flags | TO_ALTERNATE } else { *flags & !TO_ALTERNATE };
-        if let Some(message) = self.state.contents.message(entry_index) {
-            let entry = self.state.contents.at(entry_index);
-            let (message, expires) = match alternate {
-                Some(_) => (to_alternate(&message, &self.settings.name, reason), entry.expires),
-                None => (self.settings.dead_message(&self.state.limits, &message, reason, turn.now), Time(0)),
-            };
-            let sequence = Some(entry.sequence);
-            let taken_by = (alternate.is_none() && self.keeps_dead_letters()).then(Vec::new);
-            let letter =
-                DeadLetter { queue: self.state.id, sequence, reason, alternate, message, expires, taken_by };
-            turn.effects.dead_letters.push(letter);
-            self.counters.dead_lettered += 1;
-        }
-        self.state.contents.mark_leaving(entry_index);
+impl Queue {
+    /// Returns `None` if only the store has the message, or the queue has no exchange for the letter.
+    pub(super) fn build_letter(&mut self, id: LetterId, now: Time) -> Option<DeadLetter> {
+        let letter = self.outbound.list()?.letters.get(&id)?;
+        let (cause, limits) = (letter.cause, &self.state.limits);
+        let built = match &letter.content {
+            Content::Built(built) => (**built).clone(),
+            &Content::Entry(sequence) => {
+                let entry_index = self.state.contents.find_leaving(sequence)?;
+                let message = self.state.contents.message(entry_index)?;
+                let reader = self.settings.readers.of(message.origin);
+                let built = match cause {
+                    Cause::Death(reason) => {
+                        limits.dead_letter_exchange.as_ref()?;
+                        // The time of a death is not logged.
+                        let died = if letter.died.0 == 0 { now } else { letter.died };
+                        let message = self.settings.dead_message(limits, &message, reason, died);
+                        DeadLetter { is_kept: self.keeps_dead_letters(), ..DeadLetter::new(cause, message) }
+                    }
+                    Cause::Alternate(reason) => DeadLetter {
+                        alternate: Some(Arc::clone(self.alternate_exchange()?)),
+                        expires: self.state.contents.at(entry_index).expires,
+                        ..DeadLetter::new(cause, to_alternate(&message, &self.settings.name, reason))
+                    },
+                    Cause::Due => DeadLetter {
+                        alternate: Some(Arc::clone(self.delayed_exchange()?)),
+                        expires: expiry_of(&message, reader, now),
+                        is_kept: true,
+                        ..DeadLetter::new(cause, released(&message, reader))
+                    },
+                    Cause::Move => return None,
+                };
+                DeadLetter { sequence: Some(sequence), ..built }
+            }
+        };
+        let (was_routed, is_last_attempt) = (letter.was_routed, letter.open == 1);
+        Some(DeadLetter { id, was_routed, is_last_attempt, reached: letter.reached.clone(), ..built })
     }
 }

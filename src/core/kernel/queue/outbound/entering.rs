@@ -1,0 +1,214 @@
+//! How messages enter the outbound list, and how they are removed from it without being sent.
+//!
+//! The list is not logged. An expired or displaced entry becomes a letter again by itself after a restart. A rejected or
+//! exhausted one is recognised by a *mark*, which the log has in place of its count of failed deliveries.
+
+use super::list::{Content, Letter, Waiting};
+use super::{Cause, DeadLetter, Lane, LetterId};
+use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
+use crate::ids::{Sequence, Time};
+use crate::message::{DeathReason, MessageView};
+use crate::queue::allowance::STEP_LIMIT;
+use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::entry::{LEAVING, SET_ASIDE, mark_of};
+use crate::queue::state::EVERYTHING;
+use crate::queue::{Contents, DiscardReason, Queue, State, Turn};
+use std::collections::BTreeSet;
+
+/// Bytes of bodies that may wait for their first attempt, roughly. One message may always leave, however long it is.
+const BYTES_ON_THE_WAY: u64 = 8 << 20;
+
+impl Contents {
+    /// Whether fewer than the messages of `steps` steps wait for their first attempt or for the log.
+    pub(crate) fn keeps_pace(&self, steps: u64) -> bool {
+        self.leaving.messages - self.set_aside.messages < steps * STEP_LIMIT as u64
+            && self.leaving.bytes - self.set_aside.bytes < steps * BYTES_ON_THE_WAY
+    }
+
+    /// Stops counting a leaving entry in [`Contents::keeps_pace`].
+    pub(crate) fn set_aside(&mut self, entry_index: EntryIndex) {
+        let entry = self.at_mut(entry_index);
+        if !entry.has(SET_ASIDE) {
+            entry.flags |= SET_ASIDE;
+            let size = entry.size;
+            self.set_aside.add_one(size);
+        }
+    }
+
+    /// Undoes [`Contents::set_aside`].
+    pub(crate) fn end_setting_aside(&mut self, entry_index: EntryIndex) {
+        let entry = self.at_mut(entry_index);
+        if entry.has(SET_ASIDE) {
+            entry.flags &= !SET_ASIDE;
+            let size = entry.size;
+            self.set_aside.remove_one(size);
+        }
+    }
+
+    /// Whether so many letters wait that their messages should be left to the store.
+    pub(super) fn has_many_letters(&self) -> bool {
+        self.set_aside.messages > STEP_LIMIT as u64 || self.set_aside.bytes > BYTES_ON_THE_WAY
+    }
+
+    pub(super) fn find_leaving(&mut self, sequence: Sequence) -> Option<EntryIndex> {
+        self.find(sequence).filter(|index| self.at(*index).has(LEAVING))
+    }
+}
+
+impl State {
+    /// Whether the queue may add another letter by its own decision. A queue of any length may expire at once, and the
+    /// entries of letters cannot leave memory.
+    pub(crate) fn may_send_more(&self, steps: u64) -> bool {
+        self.contents.keeps_pace(steps) && !self.has_too_many_letters
+    }
+}
+
+impl Letter {
+    /// Makes the log say that the entry is a dead letter. Returns the command for that, if one is needed.
+    pub(super) fn mark(&mut self) -> Option<Command<'static>> {
+        let (Cause::Death(reason) | Cause::Alternate(reason)) = self.cause else { return None };
+        let command = Command::Redeliver { sequence: self.sequence()?, failures: mark_of(reason)? };
+        (!std::mem::replace(&mut self.is_marked, true)).then_some(command)
+    }
+}
+
+impl Queue {
+    /// Whether dead letters stay in this queue until a target has taken them.
+    #[must_use]
+    pub fn keeps_dead_letters(&self) -> bool {
+        self.state.limits.dead_letters_at_least_once == Some(true) && !self.state.emptying
+    }
+
+    /// The number of letters in the outbound list. A deleted queue can still have some.
+    #[must_use]
+    pub fn letters(&self) -> u64 {
+        self.outbound.len() as u64
+    }
+
+    /// The memory of the outbound list.
+    #[must_use]
+    pub fn letters_memory(&self) -> usize {
+        self.outbound.memory()
+    }
+
+    /// A dead-letter exchange comes before an alternate exchange.
+    fn cause_of(&self, reason: DeathReason) -> Cause {
+        let has_alternate =
+            self.state.limits.dead_letter_exchange.is_none() && self.alternate_exchange().is_some();
+        if has_alternate { Cause::Alternate(reason) } else { Cause::Death(reason) }
+    }
+
+    /// Sends an entry to the dead-letter exchange, or else to the alternate exchange.
+    pub(crate) fn dead_letter<L: CommandLog, W>(
+        &mut self,
+        entry_index: EntryIndex,
+        reason: DeathReason,
+        turn: &mut Turn<'_, L, W>,
+    ) {
+        let mut letter = self.begin_leaving(entry_index, self.cause_of(reason), turn.now);
+        // A new leader may find the entry ready and deliver it after later messages, which only a redelivery may do.
+        if turn.log.is_handed_over() {
+            let sequence = self.state.contents.at(entry_index).sequence;
+            let mark = turn.effects.allowance.marks_letters.then(|| letter.mark()).flatten();
+            self.commit(&mark.unwrap_or(Command::Redeliver { sequence, failures: letter.failures }), turn);
+        }
+        self.outbound.push(letter);
+    }
+
+    /// Adds an entry to the outbound list.
+    pub(crate) fn send_entry(&mut self, entry_index: EntryIndex, cause: Cause, now: Time) {
+        let letter = self.begin_leaving(entry_index, cause, now);
+        self.outbound.push(letter);
+    }
+
+    fn begin_leaving(&mut self, entry_index: EntryIndex, cause: Cause, now: Time) -> Letter {
+        self.counters.dead_lettered += u64::from(cause != Cause::Due);
+        self.state.contents.mark_leaving(entry_index);
+        let entry = self.state.contents.at(entry_index);
+        Letter { failures: entry.delivery_count, ..Letter::new(Content::Entry(entry.sequence), cause, now) }
+    }
+
+    /// Dead-letters a publish that the queue has refused.
+    pub(crate) fn dead_letter_refused(&mut self, message: &MessageView<'_>, now: Time) {
+        let cause = Cause::Death(DeathReason::Displaced);
+        let message = self.settings.dead_message(&self.state.limits, message, DeathReason::Displaced, now);
+        let built = DeadLetter::new(cause, message);
+        self.counters.dead_lettered += 1;
+        self.outbound.push(Letter::new(Content::Built(Box::new(built)), cause, now));
+    }
+
+    /// Notes that a message from [`Queue::move_out`] is in flight to this many queues of other nodes. Report their
+    /// answers with [`Queue::letters_answered`]. If one refuses the message, it becomes ready again.
+    pub fn begin_remote_move(&mut self, sequence: Sequence, targets: u32) -> LetterId {
+        let letter = Letter::new(Content::Entry(sequence), Cause::Move, Time(0));
+        self.outbound.add(Letter { open: targets, ..letter }).0
+    }
+
+    /// Puts the entries into the list again that an earlier process or leader has marked.
+    pub(crate) fn resume_letters(&mut self) {
+        let mut marked = Vec::new();
+        self.state.for_each(&EVERYTHING, |contents, entry_index| {
+            let entry = contents.at(entry_index);
+            marked.extend(entry.marked_reason().filter(|_| entry.is_ready()).map(|it| (entry.sequence, it)));
+        });
+        marked.sort_unstable();
+        for (sequence, reason) in marked {
+            let Some(entry_index) = self.state.contents.find(sequence) else { continue };
+            self.state.contents.mark_leaving(entry_index);
+            let letter = Letter::new(Content::Entry(sequence), self.cause_of(reason), Time(0));
+            self.outbound.push(Letter { is_marked: true, ..letter });
+        }
+    }
+
+    /// Drops the letters that wait. Those that are about to be sent stay, unless `includes_new`. Returns their number.
+    pub fn purge_letters<L: CommandLog, W>(&mut self, includes_new: bool, turn: &mut Turn<'_, L, W>) -> u64 {
+        let Some(list) = self.outbound.list_mut().filter(|_| !self.state.is_gone()) else { return 0 };
+        let lanes = list
+            .lanes
+            .iter()
+            .filter(|(lane, it)| includes_new || **lane != Lane::New || (it.is_paused() && !it.is_reading));
+        let waiting: Vec<LetterId> = lanes.flat_map(|(_, it)| it.in_order()).collect();
+        let mut ids: Vec<SequenceRange> = Vec::new();
+        for id in waiting {
+            // A publish that the queue has refused was never one of its messages.
+            let sequence = list.letters.get(&id).and_then(Letter::sequence);
+            if let Some(sequence) = sequence.filter(|it| self.state.contents.find_leaving(*it).is_some()) {
+                list.remove(id);
+                push_sequence(&mut ids, sequence);
+            }
+        }
+        self.outbound.free_if_empty();
+        let purged = count_of(&ids);
+        if purged > 0 {
+            self.state.has_too_many_letters = false;
+            self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
+        }
+        self.counters.purged += purged;
+        turn.effects.discard(DiscardReason::Purged, purged);
+        purged
+    }
+
+    /// Prepares the letters to outlive the queue. Returns the number of those that cannot: a target has refused them, or
+    /// only the store has their messages.
+    pub(crate) fn detach_letters(&mut self, now: Time) -> u64 {
+        let Some(list) = self.outbound.list() else { return 0 };
+        let refused = list.lanes.get(&Lane::Refused).into_iter().flat_map(Waiting::in_order);
+        let mut lost: BTreeSet<LetterId> = refused.collect();
+        let waiting: BTreeSet<LetterId> = list.lanes.values().flat_map(Waiting::in_order).collect();
+        let others: Vec<LetterId> = list.letters.keys().copied().filter(|id| !lost.contains(id)).collect();
+        for id in others {
+            match self.build_letter(id, now) {
+                Some(built) => {
+                    let content = Content::Built(Box::new(built));
+                    self.outbound
+                        .list_mut()
+                        .and_then(|list| list.edit(id, |letter| letter.content = content));
+                }
+                None => lost.extend(waiting.get(&id)),
+            }
+        }
+        self.outbound.list_mut().into_iter().for_each(|list| lost.iter().for_each(|id| _ = list.remove(*id)));
+        self.outbound.free_if_empty();
+        lost.len() as u64
+    }
+}
