@@ -114,7 +114,7 @@ pub const WORTH_RECLAIMING: Share = Share(1, 16);
 pub const UNSETTLED: Share = Share(1, 1024);
 /// The same on a node, because the node of a consumer keeps several records of each.
 pub const NODE_UNSETTLED: Share = Share(1, 4096);
-/// The retained topics of a virtual host, and the dead letters that a queue sets aside.
+/// The retained topics of a virtual host, and the dead letters that wait in a queue.
 pub const SMALL_ENTRIES: Share = Share(1, 2048);
 
 #[cfg(test)]

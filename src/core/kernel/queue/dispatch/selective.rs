@@ -17,6 +17,7 @@ use crate::effect::Effects;
 use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::discipline::groups::ParkedEntry;
 use crate::queue::entries::contents::EntryIndex;
+use crate::queue::entries::entry::LOADED;
 use crate::queue::gate::Passage;
 use crate::queue::{Queue, SharedWindows, Turn};
 use crate::selector::COMPARISONS_MOST;
@@ -176,6 +177,8 @@ impl Queue {
                 entry_index,
                 &mut effects.scratch.search_budget,
             );
+        // The message has been tried, so an eviction need not spare it any more.
+        self.state.contents.at_mut(entry_index).flags &= !LOADED;
         let level = &mut self.state.contents.levels[entry_index.level_index];
         level.park(entry_index.place);
         if let (Some(groups), Some(group)) = (self.discipline.groups_mut(), group) {
