@@ -152,8 +152,10 @@ impl Runtime {
         if difference > 0 {
             self.note_intake(difference.cast_unsigned());
         }
+        // An alarm of the process differs from that of the messages for as long as it lasts. The timer task's own steps
+        // would then wake it for ever.
         let stopped = self.pressure.memory();
-        if self.memory.alarm(stopped) != stopped {
+        if self.memory.alarm(stopped) != stopped && (!stopped || difference < 0) {
             self.janitor.wake();
         }
     }

@@ -311,6 +311,10 @@ impl<'a> Alarms<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Settings;
+    use crate::tests::Pairs;
+    use fairlead_kernel::message::HeadReaders;
+    use std::task::{Context, Waker};
 
     #[test]
     fn each_state_of_the_disk_is_logged_once_per_alarm() {
@@ -319,6 +323,19 @@ mod tests {
         let states = [Enough, Low, Full, Low, Full, Low, Enough, Full, Low, Full, Enough];
         let changes = states.windows(2).filter(|pair| pressure.note_disk_change(pair[0], pair[1]));
         assert_eq!(changes.map(|pair| pair[1]).collect::<Vec<_>>(), [Low, Full, Enough, Full, Enough]);
+    }
+
+    #[test]
+    fn a_step_that_frees_nothing_does_not_wake_the_timer_task_during_an_alarm_of_the_process() {
+        use crate::runtime::{Clock, ClockHand, Janitor};
+        let (readers, clock) = (HeadReaders::uniform(&Pairs), Clock::simulated(&ClockHand::at(Time(1)), 0));
+        let runtime = Runtime::new(&Settings::default(), readers, clock, Janitor::default());
+        runtime.pressure().set(true, Space::Enough, false);
+        let wakes = |difference| {
+            runtime.memory_changed(difference);
+            std::pin::pin!(runtime.janitor().woken()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
+        assert_eq!([0, 100, -100].map(wakes), [false, false, true]);
     }
 
     #[test]
