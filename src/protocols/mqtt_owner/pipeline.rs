@@ -109,6 +109,7 @@ pub(crate) struct Pipeline {
     answerable: BTreeSet<(u64, u64)>,
     /// Each client's last unfinished job that has opened an epoch.
     openings: BTreeMap<String, u64>,
+    last_opening: Option<u64>,
     /// The jobs whose records lack the postponed will of their client. The record with that will has their effects too.
     outdated: BTreeMap<String, Range<u64>>,
     /// By agent.
@@ -152,7 +153,10 @@ impl Pipeline {
             (decision, self.first + self.jobs.len() as u64);
         match (&command.action, &outcome) {
             (Action::Read { .. }, Outcome::Done) => outcome = Outcome::Routed { up_to: place.stamp },
-            (_, Outcome::Opened { .. }) => drop(self.openings.insert(command.client.clone(), number)),
+            (_, Outcome::Opened { .. }) => {
+                self.openings.insert(command.client.clone(), number);
+                self.last_opening = Some(number);
+            }
             _ => {}
         }
         let is_copy = matches!(command.action, Action::Copy { .. });
@@ -242,7 +246,9 @@ impl Pipeline {
         context: &mut Context<'_>,
         now: Time,
     ) {
-        let (mut routes, room) = (Vec::new(), port.routing_room(context));
+        // The will that an opening publishes is part of its own job.
+        let is_awaited = self.last_opening >= Some(self.to_route);
+        let (mut routes, room) = (Vec::new(), port.routing_room(is_awaited, context));
         while self
             .jobs
             .get(self.index(self.to_route))

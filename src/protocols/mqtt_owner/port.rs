@@ -74,11 +74,15 @@ impl<T> Port<T> {
     }
 
     /// How many messages [`Port::route`] takes now. It is 0 while a client would not be read, and the waker is woken afterwards.
-    pub(crate) fn routing_room(&mut self, context: &mut Context<'_>) -> usize {
+    ///
+    /// An alarm does not hold up messages behind which a client waits to connect, because that client may have to end it.
+    pub(crate) fn routing_room(&mut self, is_awaited: bool, context: &mut Context<'_>) -> usize {
         if self.broker.is_node() {
             self.budget.limit_for_replication(self.connection.topology().map_or(0, |it| it.queue_count()));
         }
-        if self.connection.poll_caught_up(context).is_ready() { self.budget.remaining(0) } else { 0 }
+        let may_route = self.connection.poll_caught_up(context).is_ready()
+            || (is_awaited && self.connection.remote_alarm().is_some());
+        if may_route { self.budget.remaining(0) } else { 0 }
     }
 
     /// Routes messages, each of which may go to thousands of queues.
