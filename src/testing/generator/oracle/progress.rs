@@ -153,6 +153,10 @@ impl Drain {
             world.clients[self.operator].tasks.push_back(Task::Count(queue));
         }
         world.settle()?;
+        // Reading a stream frees no space for the dead letters that wait for it.
+        let fills_stream = listed["messages_dlx"].as_u64() > Some(0)
+            && world.model.dead_letter_queue(queue).is_some_and(|it| world.model.queues[it].is_stream())
+            && truth::has(&truth::findings_of(world, world.healthy_node())?, "disk_alarm");
         let (consumer, operator) = (&world.clients[self.consumer], &world.clients[self.operator]);
         // A subscription that is not shared refuses a second consumer.
         let other = world.model.consumers(queue).map(|(it, _)| it).next().filter(|_| !is_stream);
@@ -166,7 +170,8 @@ impl Drain {
             .is_none_or(|it| it.may_never_accept() || it.may_be_gone || it.queue.is_retry_queue);
         let is_passed_on = may_keep
             || world.model.queues[queue].routed_since.is_none()
-            || listed["messages_dlx"].as_u64().unwrap_or(0) == 0;
+            || listed["messages_dlx"].as_u64().unwrap_or(0) == 0
+            || fills_stream;
         // A bridge that was deleted may return its messages later.
         let is_held = world.model.queues[queue].is_bridged
             && !is_stream

@@ -296,12 +296,14 @@ impl<'a> Reasons<'a> {
             && !message.is_persistent
             && self.lost_consumers > 0;
         let is_deleted = state.may_be_gone || self.has_removal(message, entry, true);
+        // A bridge into a retry queue gets each message back, and parks it after 16 rounds.
+        let circulates = self.model.has_retry_loop(self.queue);
         entry.excuse.or(first_that_applies([
             (message.delay > 0 && message.delay + TOLERANCE > age, "not due"),
             (keeps_retries && self.may_be_delivered(entry), "retry not due"),
             (is_deleted && !self.prevents_deletion(message, entry), "queue deleted"),
             (
-                state.is_bridged && ((self.feeder().is_some() && is_too_large) || lacks_key),
+                state.is_bridged && ((self.feeder().is_some() && is_too_large) || lacks_key || circulates),
                 "parked by a bridge",
             ),
             (
