@@ -74,7 +74,7 @@ mod tests {
                 assert_eq!(numbered.take(numbers), expected, "{one:?} and {other:?}");
                 assert_eq!(numbered.first(), model.first().copied());
                 assert!((0..12).filter_map(|number| numbered.get(number)).eq(&model));
-                assert!(numbered.values_mut().eq(&mut model));
+                assert!(numbered.runs.values().flatten().eq(&model));
             }
         }
     }
