@@ -143,3 +143,23 @@ def test_a_new_leader_sends_a_rejected_message_that_waits_and_does_not_deliver_i
     channel.queue_declare("dead", durable=True)
     channel.queue_bind("dead", "amq.fanout")
     assert get_one(channel, "dead").properties.headers["x-death"][0]["reason"] == "rejected"
+
+
+def test_the_letters_of_a_deleted_queue_survive_a_restart_and_follow_its_policy(nodes):
+    c1, _, c3 = nodes
+    c1.put("/api/policies/%2F/dead", {"pattern": "work", "definition": {"dead-letter-exchange": "amq.fanout"}})
+    channel = c1.channel()
+    channel.queue_declare("work", durable=True)
+    take_down(nodes)
+    bodies = publish_numbers(channel, "work", range(6))
+    for _ in range(5):
+        channel.basic_reject(channel.basic_get("work")[0].delivery_tag, requeue=False)
+    wait_depth(channel, "near", 5)
+    channel.queue_delete("work")
+
+    c1.end(signal.SIGTERM)
+    together(*start(c1, c3))
+
+    assert Inbox(c3.channel(), "far", auto_ack=True).wait(5) == bodies[:5]
+    until(lambda: c1.metrics()["fairlead_queues_bequeathing"] == 0, "the end of the deleted queue")
+    assert depth(c3.channel(), "far") == 0

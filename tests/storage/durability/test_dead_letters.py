@@ -206,3 +206,54 @@ def test_a_waiting_dead_letter_is_not_delivered_again_after_a_restart(node, how,
     assert get_one(channel, "wait").body == b"fresh"
     channel.queue_declare("due", durable=True)
     assert [death["reason"] for death in get_one(channel, "due").properties.headers["x-death"]] == [outcome]
+
+
+def test_displaced_messages_that_wait_stay_dead_letters_after_a_restart(node, how):
+    channel = node.channel()
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE | {"x-overflow": "drop-head", "x-max-length": 2})
+    bodies = publish_numbers(channel, "wait", range(5))
+    kept(node, 3)
+    assert get_bodies(channel, "wait", 2) == bodies[3:]
+    # Its reply shows that the earlier records are on disk.
+    channel.queue_declare("other", durable=True)
+
+    node.restart(how)
+
+    channel = node.channel()
+    channel.queue_declare("due", durable=True)
+    assert sorted(get_bodies(channel, "due", 3)) == bodies[:3]
+
+
+def test_a_queue_that_is_deleted_after_a_rejection_still_sends_the_letters_that_were_only_on_disk(make_node):
+    node = make_node("memory: {page_out_above: 1 MiB}").start()
+    channel = node.channel()
+    channel.queue_declare("due", durable=True)
+    channel.queue_declare("wait", durable=True, auto_delete=True, arguments=TO_DUE)
+    bodies = publish_numbers(channel, "wait", range(200), 100_000)
+    worker = node.channel()
+    Inbox(worker, "wait").wait(len(bodies))
+
+    worker.basic_nack(len(bodies), multiple=True, requeue=False)
+    worker.close()
+
+    assert Inbox(channel, "due", auto_ack=True).wait(len(bodies)) == bodies
+    until(lambda: node.metrics()["fairlead_queues_bequeathing"] == 0, "the end of the deleted queue")
+
+
+def test_rejections_stop_with_the_deliveries_before_their_letters_fill_the_memory(make_node):
+    node = make_node("memory: {limit: 64 MiB}").start()
+    channel, count = node.channel(confirms=False), 70_000
+    channel.queue_declare("wait", durable=True, arguments=AT_LEAST_ONCE)
+    publish_numbers(channel, "wait", range(count))
+    channel.basic_qos(prefetch_count=1000)
+    channel.basic_consume("wait", lambda _, method, *__: channel.basic_reject(method.delivery_tag, requeue=False))
+
+    def has(condition):
+        channel.connection.process_data_events(0.05)
+        return condition(node.queue("wait"))
+
+    until(lambda: has(lambda it: it["messages_dlx"] > 10_000 and it["messages_unacknowledged"] == 0), "the limit")
+    assert node.queue("wait")["messages_ready"] > 0
+
+    node.channel().queue_declare("due", durable=True)
+    until(lambda: has(lambda _: node.queue("due")["messages"] == count), "all letters")

@@ -159,7 +159,7 @@ fn gauges(overview: &Overview) -> [(&'static str, &'static str, u64); 17] {
         ("queues", "Queues.", overview.queues),
         (
             "queues_bequeathing",
-            "Deleted queues that are still rerouting their messages to an alternate exchange.",
+            "Deleted queues that are still sending their dead letters, or their messages to an alternate exchange.",
             overview.emptying_queues,
         ),
         ("exchanges", "Exchanges.", overview.exchanges),

@@ -181,8 +181,8 @@ impl TopologyRequest {
                 }
             }
             (Refusal::NotEmpty(_), _, Some(figures)) => {
-                let delayed = figures.rare().delayed.load(Ordering::Relaxed);
-                unmet("empty", counted(figures.ready.load(Ordering::Relaxed) + delayed, "message"))
+                let unsettled = figures.unsettled.load(Ordering::Relaxed);
+                unmet("empty", counted(figures.depth.get().messages.saturating_sub(unsettled), "message"))
             }
             (refusal, ..) => Fault::Refused { what, name, refusal: Box::new(refusal) },
         }

@@ -66,12 +66,18 @@ impl Startup<'_> {
         let mut left = Vec::new();
         for (host, id, settings) in emptying_queues {
             let Some(cell) = register(host, id, &settings) else { continue };
-            self.0.queues().emptying_queues().insert(EmptyingQueue { cell: Arc::clone(&cell), settings });
-            left.push(cell);
+            let queue = EmptyingQueue { cell, settings };
+            self.0.queues().emptying_queues().insert(queue.clone());
+            left.push(queue);
         }
-        self.0
-            .queues()
-            .add_paused(found_queues.iter().map(|(cell, ..)| cell).chain(&left).chain(&deleted).cloned());
+        self.0.queues().add_paused(
+            found_queues
+                .iter()
+                .map(|(cell, ..)| cell)
+                .chain(left.iter().map(|it| &it.cell))
+                .chain(&deleted)
+                .cloned(),
+        );
         self.end_open_transactions(transactions, prepared, after_crash, now);
         for (cell, settings, unreadable) in found_queues {
             pager.continue_without(&cell, &unreadable, now);
@@ -84,7 +90,7 @@ impl Startup<'_> {
                 let _ = self.0.queues().delete_cell(&cell, DeleteIf::ALWAYS, None, now);
             }
         }
-        left.iter().for_each(|cell| self.0.queues().resume_emptying(cell, now));
+        left.iter().for_each(|it| self.0.queues().resume_emptying(&it.cell, &it.settings, now));
         for cell in deleted {
             if cell.host.topology().queue(&cell.name).is_some_and(|it| is_other_half(it.id(), cell.id())) {
                 // Its messages have moved, so they must not go to its alternate exchange.

@@ -70,10 +70,12 @@ struct Inner {
     waiting: Vec<Arc<DelayedConfirms>>,
     /// Bytes that the broker has counted for this queue.
     memory: i64,
-    /// The unsettled deliveries that the broker has counted for this queue.
+    /// The unsettled deliveries and the letters that the broker has counted for this queue.
     unsettled: u64,
     /// The queue's deduplication ids in the account of all queues.
     ids: Charge,
+    /// The same for its outbound list.
+    letters: Charge,
     evictability: Evictability,
     /// A number that grows with each message that the queue takes, as of the start of the present step.
     intake: u64,
@@ -226,7 +228,8 @@ impl QueueCell {
         inner.log.before_step(&mut inner.queue, queues.runtime.memory());
         if inner.log.has_store() {
             inner.intake = inner.intake_now();
-            scratch.effects.allowance = queues.delivery_budget.allowance(&queues.runtime, inner.unsettled);
+            scratch.effects.allowance =
+                queues.delivery_budget.allowance(&queues.runtime, inner.unsettled, inner.queue.letters());
             if self.has_reserve {
                 add_reserve(&mut scratch.effects.allowance, queues.runtime.memory());
             }
@@ -255,12 +258,17 @@ impl QueueCell {
         let memory = inner.memory_now();
         let grown = memory - std::mem::replace(&mut inner.memory, memory);
         if inner.log.has_store() {
-            let unsettled = if inner.queue.is_gone() { 0 } else { inner.queue.unsettled().messages };
+            let unsettled = if inner.queue.is_gone() {
+                0
+            } else {
+                inner.queue.unsettled().messages + inner.queue.letters()
+            };
             let unsettled = unsettled - unsettled % UNSETTLED_GROUP;
             queues
                 .delivery_budget
                 .replace_unsettled(std::mem::replace(&mut inner.unsettled, unsettled), unsettled);
             inner.ids.set(queues.runtime.memory().ids(), inner.queue.deduplication().known_ids() * ID_BYTES);
+            inner.letters.set(queues.runtime.memory().letters(), inner.queue.letters_memory() as u64);
             if inner.evictability.note_memory(memory) {
                 queues.evictor.add(Stage::Evict, self);
             }
@@ -409,6 +417,7 @@ impl Inner {
             memory: 0,
             unsettled: 0,
             ids: Charge::default(),
+            letters: Charge::default(),
             intake: 0,
             evictability: Evictability::default(),
             log,
@@ -486,9 +495,9 @@ impl Inner {
         self.queue.contents().entered_bytes() + self.log.stored_messages()
     }
 
-    /// The memory that the queue takes. Of a deleted queue, only the letters count.
+    /// The memory that the queue takes. A deleted queue counts for nothing.
     fn memory_now(&self) -> i64 {
-        (if self.queue.is_gone() { self.queue.letters_memory() } else { self.queue.memory() }) as i64
+        if self.queue.is_gone() { 0 } else { self.queue.memory() as i64 }
     }
 
     /// Take deliveries back whose connection had gone before they could reach it.

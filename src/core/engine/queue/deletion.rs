@@ -1,9 +1,9 @@
-//! Deletes queues: immediately, or incrementally if the messages are rerouted to an alternate exchange.
+//! Deletes queues: immediately, or incrementally if they have dead letters to send or an alternate exchange.
 //!
-//! A queue with an alternate exchange first stops accepting and delivering messages. It is listed here and in
-//! the catalogue as an emptying queue, and its name and bindings are released. Its messages are rerouted in
-//! batches, like dead letters. After the last message, the queue's log is closed and the queue is removed
-//! from the list. After a restart, the broker resumes the emptying queues that it finds in the catalogue.
+//! Such a queue first stops accepting and delivering messages. It is listed here and in the catalogue as an emptying queue,
+//! and its name and bindings are released. Its messages leave through its outbound list. After the last message, the queue's
+//! log is closed and the queue is removed from the list. After a restart, the broker resumes the emptying queues that it
+//! finds in the catalogue.
 
 use super::Queues;
 use crate::model::group_of;
@@ -135,7 +135,9 @@ impl Queues {
             // A queue that reroutes its messages has to wait for the disk in between.
             let (plain, others): (Vec<_>, Vec<_>) = cells.into_iter().partition(|cell| {
                 group_of(cell.id()).is_none()
-                    && cell.with_log(|queue, _| !queue.is_gone() && queue.alternate_exchange().is_none())
+                    && cell.with_log(|queue, _| {
+                        !queue.is_gone() && queue.alternate_exchange().is_none() && queue.letters() == 0
+                    })
             });
             others.iter().for_each(delete_singly);
             // They leave the topology first, so that no publish is routed to a queue that has stopped working.
@@ -249,7 +251,7 @@ impl Queues {
                         queue = &*cell.name,
                         vhost = &**cell.host.name(),
                         messages,
-                        "queue deleted: rerouting its messages to its alternate exchange"
+                        "queue deleted: sending its remaining messages to other queues"
                     );
                 } else {
                     self.remove_cell(cell);
@@ -275,14 +277,6 @@ impl Queues {
         for (cell, if_unused) in cells {
             if self.emptying_queues.remove(cell.id()) {
                 self.remove_cell(&cell);
-            } else if if_unused
-                && cell.with_log(|queue, _| {
-                    let may_wait = self.remote.confirms_later() || queue.keeps_dead_letters();
-                    may_wait && queue.limits().expires.is_some() && queue.leaving().messages > 0
-                })
-            {
-                // The queue has the only stored copy of dead letters that wait for their target, so it expires later.
-                self.runtime.janitor().schedule(cell.id(), &cell.deadline, now.after_milliseconds(100));
             } else {
                 // It may be in use again, or deleted by somebody else. Both are fine.
                 let if_empty = if_unused && cell.with_log(|queue, _| queue.spares_messages());
@@ -359,7 +353,10 @@ impl Queues {
     }
 
     /// Go on with an emptying queue that a start has found. It is listed already.
-    pub(crate) fn resume_emptying(&self, cell: &Arc<QueueCell>, now: Time) {
+    pub(crate) fn resume_emptying(&self, cell: &Arc<QueueCell>, settings: &QueueSettings, now: Time) {
+        // A policy may name the exchange for its dead letters.
+        let limits = cell.host.newest_topology().limits_for(&cell.name, settings);
+        cell.with_log(|queue, _| queue.resume(&limits, queue.state().backlog(), now));
         // No other task knows of the queue yet, so this cannot fail.
         let _ = self.step(cell, now, |q| q.queue.resume_emptying(&mut q.turn));
     }

@@ -26,6 +26,8 @@ pub struct Allowance {
     pub is_open: bool,
     /// The queue delivers nothing while it has this many unsettled deliveries.
     pub max_unsettled: u64,
+    /// With this many letters in its outbound list, the queue adds only those that its clients cause.
+    pub max_letters: u64,
     /// The bytes to ask the store for at a time.
     pub read_ahead: usize,
     /// Whether the queue may load pages of entries for a feature that looks beyond its front.
@@ -51,6 +53,7 @@ impl Default for Allowance {
             largest_read: u64::MAX,
             is_open: true,
             max_unsettled: u64::MAX,
+            max_letters: u64::MAX,
             read_ahead: READ_AHEAD,
             loads_index: true,
             marks_letters: true,

@@ -250,11 +250,7 @@ impl Queue {
     /// Access for a store that moves entries and messages out of memory.
     #[inline]
     pub fn paging(&mut self) -> Paging<'_> {
-        Paging {
-            residency: self.discipline.residency(&self.consumers),
-            keeps_leaving: self.settings.auto_delete,
-            state: &mut self.state,
-        }
+        Paging { residency: self.discipline.residency(&self.consumers), state: &mut self.state }
     }
 
     /// The queue's type.

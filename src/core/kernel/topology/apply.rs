@@ -322,6 +322,12 @@ impl Topology {
         }
     }
 
+    /// The limits that a queue with this name and these settings has under the present policies.
+    #[must_use]
+    pub fn limits_for(&self, name: &str, settings: &QueueSettings) -> Arc<Limits> {
+        self.queue_policy(name, settings).1.unwrap_or_else(|| Arc::new(settings.limits.clone()))
+    }
+
     /// The policy and the operator policy in force for a queue, and the limits if they are not the declared ones.
     fn queue_policy(
         &self,

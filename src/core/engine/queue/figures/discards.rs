@@ -91,11 +91,9 @@ impl Queues {
         let queues = self.load();
         let traffic = self.deleted_queue_traffic.total_traffic(&queues).queues;
         let consumed: u64 = queues.values().map(|cell| cell.with_log(|queue, _| queue.consumed())).sum();
-        let deleted = self.pumps.queues().into_values().filter(|cell| !queues.contains_key(&cell.id()));
         Balance {
             accepted: traffic.entered.messages,
-            held: traffic.depth.messages
-                + deleted.map(|cell| cell.with_log(|queue, _| queue.letters())).sum::<u64>(),
+            held: traffic.depth.messages,
             consumed: consumed + self.deleted_queue_traffic.consumed(),
             passed_on: self.runtime.counters().get(Counter::DeadLettered) + traffic.moved,
         }

@@ -5,6 +5,7 @@
 //! remains however short memory is, so that consumers can always drain.
 
 use crate::runtime::{Holder, Memory, MemoryAccount, MemoryLevel, Runtime, budget};
+use fairlead_journal::Space;
 use fairlead_kernel::queue::{Allowance, LARGE_MESSAGE, READ_AHEAD};
 use fairlead_kernel::{QueueId, Time};
 use parking_lot::Mutex;
@@ -135,15 +136,18 @@ impl DeliveryBudget {
         held(memory) < most
     }
 
-    /// What a queue with this many unsettled deliveries may do in its next step.
+    /// What a queue may do in its next step. Its `letters` count as unsettled deliveries, because their entries stay in memory
+    /// too, and a rejection turns one into the other.
     #[inline]
-    pub(crate) fn allowance(&self, runtime: &Runtime, own_unsettled: u64) -> Allowance {
+    pub(crate) fn allowance(&self, runtime: &Runtime, own_unsettled: u64, letters: u64) -> Allowance {
         let (memory, room) = (runtime.memory(), self.room(runtime.memory()));
         let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
         let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
         let least = memory.for_unsettled(LEAST_UNSETTLED);
         let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.share(budget::OVERDRAWN));
-        let max_unsettled = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
+        let most = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
+        // Each of the two kinds may always have a few.
+        let max_unsettled = (most + least).saturating_sub(letters).min(most);
         Allowance {
             large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
             large_bytes: if self.has_waiting() { 0 } else { room },
@@ -152,6 +156,7 @@ impl DeliveryBudget {
             largest_read: memory.largest_read(),
             is_open: Self::is_open(memory),
             max_unsettled,
+            max_letters: most.saturating_sub(own_unsettled.saturating_sub(letters)).max(least),
             read_ahead: match room {
                 0 => 1,
                 _ if memory.is_short() || room < memory.delivery_share() / 2 => {
@@ -160,7 +165,8 @@ impl DeliveryBudget {
                 _ => READ_AHEAD,
             },
             loads_index: !runtime.pressure().memory(),
-            marks_letters: runtime.has_format_17(),
+            // A mark frees nothing, so it must not use the journal's reserve.
+            marks_letters: runtime.has_format_17() && runtime.pressure().disk() != Space::Full,
             adds_ids: memory.has_room_for_ids(),
             changes_size_rule: true,
             lacks_bytes: false,

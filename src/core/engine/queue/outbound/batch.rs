@@ -87,8 +87,8 @@ impl Queues {
         drop(claim);
         report.attempts = plans.iter_mut().map(|plan| std::mem::take(&mut plan.attempt)).collect();
         // The source learns of the flights first, because another thread gets their answers.
-        self.report_to_source(source, scratch, now, |q, max_waiting| {
-            q.queue.end_attempts(batch.lane, BatchReport { max_waiting, ..report }, &mut q.turn)
+        self.report_to_source(source, scratch, now, |q| {
+            q.queue.end_attempts(batch.lane, report, &mut q.turn)
         });
         for Planned { letter, remote, .. } in plans.iter().filter(|plan| !plan.remote.is_empty()) {
             let flight = Flight {

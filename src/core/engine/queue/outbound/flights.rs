@@ -3,9 +3,7 @@
 use super::batch::source_of;
 use crate::model::Place;
 use crate::queue::{LockedQueue, QueueCell, Queues, Scratch};
-use crate::runtime::budget;
 use crate::runtime::counters::Counter;
-use fairlead_journal::Space;
 use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Cause, Departed, LetterAnswer, LetterId, Source};
 use fairlead_kernel::{QueueId, Time};
@@ -79,7 +77,7 @@ impl Queues {
     pub(crate) fn end_flights(&self, answers: &[(Flight, Vec<QueueId>, LetterAnswer)], now: Time) {
         Scratch::with(|scratch| {
             for run in answers.chunk_by(|left, right| Arc::ptr_eq(&left.0.source, &right.0.source)) {
-                self.report_to_source(&run[0].0.source, scratch, now, |q, _| {
+                self.report_to_source(&run[0].0.source, scratch, now, |q| {
                     let answers =
                         run.iter().map(|(flight, targets, answer)| (flight.id, &targets[..], *answer));
                     q.queue.letters_answered(answers, &mut q.turn)
@@ -89,24 +87,15 @@ impl Queues {
         });
     }
 
-    /// Takes a step that ends attempts or flights. `report` gets the number of letters that may wait in the queue.
+    /// Takes a step that ends attempts or flights.
     pub(super) fn report_to_source(
         &self,
         source: &Arc<QueueCell>,
         scratch: &mut Scratch,
         now: Time,
-        report: impl FnOnce(&mut LockedQueue<'_>, u64) -> Departed,
+        report: impl FnOnce(&mut LockedQueue<'_>) -> Departed,
     ) {
-        // The entries of letters cannot leave memory. They stop well below the alarm, which would block their attempts too.
-        let memory = self.runtime.memory();
-        let has_room = memory.used() < memory.evict_above().midpoint(memory.stop_above());
-        let max_waiting = if has_room { memory.share(budget::SMALL_ENTRIES) } else { 0 };
-        let departed = source.enter(self, scratch, now, |q| {
-            // A mark frees nothing, so it must not use the journal's reserve.
-            q.turn.effects.allowance.marks_letters &=
-                self.store.as_ref().is_none_or(|it| it.space() != Space::Full);
-            report(q, max_waiting)
-        });
+        let departed = source.enter(self, scratch, now, report);
         self.runtime.counters().add(Counter::DeadLettered, departed.dead_letters);
         if departed.requeued > 0 {
             self.report_requeued(source, departed.requeued, now);

@@ -63,7 +63,7 @@ impl PumpState {
     }
 }
 
-/// The queues that the timer task has to pump. Both lists keep deleted queues alive. Rank: leaf.
+/// The queues that the timer task has to pump. Rank: leaf.
 #[derive(Default)]
 pub(super) struct Pumps {
     due: Mutex<VecDeque<Arc<QueueCell>>>,
@@ -71,15 +71,6 @@ pub(super) struct Pumps {
     /// Limits the log lines about letters that no queue has taken.
     log_limit: LogLimit,
     away_log_limit: LogLimit,
-}
-
-impl Pumps {
-    /// All these queues, each of them once.
-    pub(super) fn queues(&self) -> BTreeMap<QueueId, Arc<QueueCell>> {
-        let mut all: BTreeMap<_, _> = self.due.lock().iter().map(|it| (it.id(), Arc::clone(it))).collect();
-        all.extend(self.paused.lock().values().map(|it| (it.id(), Arc::clone(it))));
-        all
-    }
 }
 
 impl Queues {

@@ -110,11 +110,11 @@ pub const WORTH_RECLAIMING: Share = Share(1, 16);
 
 // Counts of entries.
 
-/// Unsettled deliveries. They take about a tenth of the limit.
+/// Unsettled deliveries, which take about a tenth of the limit, or dead letters that wait, which take a quarter.
 pub const UNSETTLED: Share = Share(1, 1024);
 /// The same on a node, because the node of a consumer keeps several records of each.
 pub const NODE_UNSETTLED: Share = Share(1, 4096);
-/// The retained topics of a virtual host, and the dead letters that wait in a queue.
+/// The retained topics of a virtual host.
 pub const SMALL_ENTRIES: Share = Share(1, 2048);
 
 #[cfg(test)]

@@ -47,6 +47,8 @@ pub struct Memory {
     queue_overhead: MemoryAccount,
     /// An estimate of the part of message memory that deduplication ids take.
     ids: MemoryAccount,
+    /// The same for the outbound lists of queues.
+    letters: MemoryAccount,
     /// The part of message memory that delayed messages take.
     delays: MemoryAccount,
     /// The least message memory since dead letters found it above the threshold. 0 if it is not above.
@@ -126,6 +128,11 @@ impl Memory {
         &self.queue_overhead
     }
 
+    #[inline]
+    pub(crate) fn letters(&self) -> &MemoryAccount {
+        &self.letters
+    }
+
     pub(crate) fn ids(&self) -> &MemoryAccount {
         &self.ids
     }
@@ -148,8 +155,9 @@ impl Memory {
     /// only replace their originals continue, because they may be the way out of an alarm.
     #[inline]
     pub(crate) fn holds_back_letters(&self) -> bool {
-        let (used, mark, before) =
-            (self.used(), self.stop_above(), self.before_letters.load(Ordering::Relaxed));
+        // Only sending frees the memory of the letters that wait.
+        let used = self.used().saturating_sub(self.letters.bytes());
+        let (mark, before) = (self.stop_above(), self.before_letters.load(Ordering::Relaxed));
         let least = match before {
             _ if used <= mark => 0,
             0 => used,

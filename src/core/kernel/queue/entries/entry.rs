@@ -40,19 +40,20 @@ pub(crate) const LOADED: u8 = 128;
 /// Each of these flags makes an entry not ready.
 const HELD: u8 = ACQUIRED | LEAVING;
 
-/// The counts of failed deliveries that say instead that the entry is a dead letter. These values are stored.
-const MARKS: [(u16, DeathReason); 2] =
-    [(65_533, DeathReason::DeliveryLimit), (65_534, DeathReason::Rejected)];
+/// The counts of failed deliveries from [`FIRST_MARK`] on say instead why the entry is a dead letter. They are stored.
+const MARKS: [DeathReason; 4] =
+    [DeathReason::Expired, DeathReason::Displaced, DeathReason::DeliveryLimit, DeathReason::Rejected];
+const FIRST_MARK: u16 = 65_531;
 
-/// The count of failed deliveries that marks a dead letter. Other reasons need no mark, because they recur.
-pub(crate) fn mark_of(reason: DeathReason) -> Option<u16> {
-    MARKS.iter().find(|(_, it)| *it == reason).map(|(mark, _)| *mark)
+/// The count of failed deliveries that marks a dead letter.
+pub(crate) fn mark_of(reason: DeathReason) -> u16 {
+    FIRST_MARK + MARKS.iter().take_while(|it| **it != reason).count() as u16
 }
 
 /// Adds to a count of failed deliveries, which ends below the marks.
 #[inline]
 pub(crate) fn add_failures(count: u16, more: u16) -> u16 {
-    count.saturating_add(more).min(MARKS[0].0 - 1).max(count)
+    count.saturating_add(more).min(FIRST_MARK - 1).max(count)
 }
 
 /// An entry of a queue.
@@ -101,7 +102,7 @@ impl Entry {
     /// Why the entry is a dead letter, if its log says so.
     #[inline]
     pub(crate) fn marked_reason(&self) -> Option<DeathReason> {
-        MARKS.iter().find(|(mark, _)| *mark == self.delivery_count).map(|(_, reason)| *reason)
+        MARKS.get(usize::from(self.delivery_count.checked_sub(FIRST_MARK)?)).copied()
     }
 
     /// Whether a restart would lose the message.

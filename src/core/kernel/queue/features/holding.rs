@@ -60,7 +60,7 @@ impl Queue {
         while self.state.may_send_more(1)
             && let Some(entry_index) = self.state.contents.next_ready()
         {
-            self.send_entry(entry_index, Cause::Due, turn.now);
+            self.send_entry(entry_index, Cause::Due, turn);
         }
     }
 }

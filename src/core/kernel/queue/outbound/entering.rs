@@ -1,7 +1,7 @@
 //! How messages enter the outbound list, and how they are removed from it without being sent.
 //!
-//! The list is not logged. An expired or displaced entry becomes a letter again by itself after a restart. A rejected or
-//! exhausted one is recognised by a *mark*, which the log has in place of its count of failed deliveries.
+//! The list is not logged. After a restart, a dead letter is recognised by a *mark*, which the log has in place of its count
+//! of failed deliveries.
 
 use super::list::{Content, Letter, Waiting};
 use super::{Cause, DeadLetter, Lane, LetterId};
@@ -10,10 +10,9 @@ use crate::ids::{Sequence, Time};
 use crate::message::{DeathReason, MessageView};
 use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::contents::EntryIndex;
-use crate::queue::entries::entry::{LEAVING, SET_ASIDE, mark_of};
+use crate::queue::entries::entry::{Entry, LEAVING, SET_ASIDE, mark_of};
 use crate::queue::state::EVERYTHING;
 use crate::queue::{Contents, DiscardReason, Queue, State, Turn};
-use std::collections::BTreeSet;
 
 /// Bytes of bodies that may wait for their first attempt, roughly. One message may always leave, however long it is.
 const BYTES_ON_THE_WAY: u64 = 8 << 20;
@@ -67,7 +66,7 @@ impl Letter {
     /// Makes the log say that the entry is a dead letter. Returns the command for that, if one is needed.
     pub(super) fn mark(&mut self) -> Option<Command<'static>> {
         let (Cause::Death(reason) | Cause::Alternate(reason)) = self.cause else { return None };
-        let command = Command::Redeliver { sequence: self.sequence()?, failures: mark_of(reason)? };
+        let command = Command::Redeliver { sequence: self.sequence()?, failures: mark_of(reason) };
         (!std::mem::replace(&mut self.is_marked, true)).then_some(command)
     }
 }
@@ -79,16 +78,18 @@ impl Queue {
         self.state.limits.dead_letters_at_least_once == Some(true) && !self.state.emptying
     }
 
-    /// The number of letters in the outbound list. A deleted queue can still have some.
+    /// The number of letters in the outbound list.
+    #[inline]
     #[must_use]
     pub fn letters(&self) -> u64 {
         self.outbound.len() as u64
     }
 
-    /// The memory of the outbound list.
+    /// The memory of the outbound list, including the entries that it keeps from being paged.
+    #[inline]
     #[must_use]
     pub fn letters_memory(&self) -> usize {
-        self.outbound.memory()
+        self.outbound.memory() + self.outbound.len() * size_of::<Entry>()
     }
 
     /// A dead-letter exchange comes before an alternate exchange.
@@ -105,7 +106,7 @@ impl Queue {
         reason: DeathReason,
         turn: &mut Turn<'_, L, W>,
     ) {
-        let mut letter = self.begin_leaving(entry_index, self.cause_of(reason), turn.now);
+        let mut letter = self.begin_leaving(entry_index, self.cause_of(reason), turn);
         // A new leader may find the entry ready and deliver it after later messages, which only a redelivery may do.
         if turn.log.is_handed_over() {
             let sequence = self.state.contents.at(entry_index).sequence;
@@ -115,17 +116,31 @@ impl Queue {
         self.outbound.push(letter);
     }
 
-    /// Adds an entry to the outbound list.
-    pub(crate) fn send_entry(&mut self, entry_index: EntryIndex, cause: Cause, now: Time) {
-        let letter = self.begin_leaving(entry_index, cause, now);
-        self.outbound.push(letter);
+    /// Adds an entry to the outbound list that needs no mark, because it would leave in the same way after a restart.
+    pub(crate) fn send_entry<L, W>(&mut self, entry_index: EntryIndex, cause: Cause, turn: &Turn<'_, L, W>) {
+        let letter = self.begin_leaving(entry_index, cause, turn);
+        self.outbound.push(Letter { is_marked: true, ..letter });
     }
 
-    fn begin_leaving(&mut self, entry_index: EntryIndex, cause: Cause, now: Time) -> Letter {
+    /// Compares the length of the list with what this step allows.
+    pub(crate) fn count_letters<L, W>(&mut self, turn: &Turn<'_, L, W>) {
+        self.state.has_too_many_letters = self.letters() >= turn.effects.allowance.max_letters;
+    }
+
+    fn begin_leaving<L, W>(
+        &mut self,
+        entry_index: EntryIndex,
+        cause: Cause,
+        turn: &Turn<'_, L, W>,
+    ) -> Letter {
+        self.state.has_too_many_letters = self.letters() + 1 >= turn.effects.allowance.max_letters;
         self.counters.dead_lettered += u64::from(cause != Cause::Due);
         self.state.contents.mark_leaving(entry_index);
         let entry = self.state.contents.at(entry_index);
-        Letter { failures: entry.delivery_count, ..Letter::new(Content::Entry(entry.sequence), cause, now) }
+        Letter {
+            failures: entry.delivery_count,
+            ..Letter::new(Content::Entry(entry.sequence), cause, turn.now)
+        }
     }
 
     /// Dead-letters a publish that the queue has refused.
@@ -160,55 +175,72 @@ impl Queue {
         }
     }
 
-    /// Drops the letters that wait. Those that are about to be sent stay, unless `includes_new`. Returns their number.
+    /// Drops the letters that wait. Those that are about to be sent stay, unless `includes_new`. Returns the number of
+    /// those that were messages of the queue.
     pub fn purge_letters<L: CommandLog, W>(&mut self, includes_new: bool, turn: &mut Turn<'_, L, W>) -> u64 {
-        let Some(list) = self.outbound.list_mut().filter(|_| !self.state.is_gone()) else { return 0 };
-        let lanes = list
-            .lanes
-            .iter()
-            .filter(|(lane, it)| includes_new || **lane != Lane::New || (it.is_paused() && !it.is_reading));
-        let waiting: Vec<LetterId> = lanes.flat_map(|(_, it)| it.in_order()).collect();
-        let mut ids: Vec<SequenceRange> = Vec::new();
-        for id in waiting {
-            // A publish that the queue has refused was never one of its messages.
-            let sequence = list.letters.get(&id).and_then(Letter::sequence);
-            if let Some(sequence) = sequence.filter(|it| self.state.contents.find_leaving(*it).is_some()) {
-                list.remove(id);
-                push_sequence(&mut ids, sequence);
-            }
+        if self.state.is_gone() {
+            return 0;
         }
-        self.outbound.free_if_empty();
-        let purged = count_of(&ids);
-        if purged > 0 {
-            self.state.has_too_many_letters = false;
-            self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
-        }
+        let is_purged = |lane, waiting: &Waiting, _: &Letter| includes_new || waiting.is_held_up(lane);
+        let purged = self.discard_letters(is_purged, DiscardReason::Purged, turn);
         self.counters.purged += purged;
-        turn.effects.discard(DiscardReason::Purged, purged);
         purged
     }
 
-    /// Prepares the letters to outlive the queue. Returns the number of those that cannot: a target has refused them, or
-    /// only the store has their messages.
-    pub(crate) fn detach_letters(&mut self, now: Time) -> u64 {
-        let Some(list) = self.outbound.list() else { return 0 };
-        let refused = list.lanes.get(&Lane::Refused).into_iter().flat_map(Waiting::in_order);
-        let mut lost: BTreeSet<LetterId> = refused.collect();
-        let waiting: BTreeSet<LetterId> = list.lanes.values().flat_map(Waiting::in_order).collect();
-        let others: Vec<LetterId> = list.letters.keys().copied().filter(|id| !lost.contains(id)).collect();
-        for id in others {
-            match self.build_letter(id, now) {
-                Some(built) => {
-                    let content = Content::Built(Box::new(built));
-                    self.outbound
-                        .list_mut()
-                        .and_then(|list| list.edit(id, |letter| letter.content = content));
+    /// Drops the letters for which `is_discarded` holds in one of their lanes. Returns the number of their entries.
+    pub(crate) fn discard_letters<L: CommandLog, W>(
+        &mut self,
+        is_discarded: impl Fn(Lane, &Waiting, &Letter) -> bool,
+        reason: DiscardReason,
+        turn: &mut Turn<'_, L, W>,
+    ) -> u64 {
+        let Some(list) = self.outbound.list_mut() else { return 0 };
+        let lanes = list.lanes.iter().flat_map(|(lane, it)| it.in_order().map(move |id| (*lane, it, id)));
+        let chosen = lanes.filter(|(lane, it, id)| {
+            list.letters.get(id).is_some_and(|letter| is_discarded(*lane, it, letter))
+        });
+        let chosen: Vec<LetterId> = chosen.map(|(.., id)| id).collect();
+        let (mut ids, mut refused) = (Vec::<SequenceRange>::new(), 0);
+        for letter in chosen.into_iter().filter_map(|id| list.remove(id)) {
+            match letter.sequence().map(|it| (it, self.state.contents.find_leaving(it))) {
+                Some((sequence, Some(entry_index))) => {
+                    self.state.contents.end_setting_aside(entry_index);
+                    push_sequence(&mut ids, sequence);
                 }
-                None => lost.extend(waiting.get(&id)),
+                // Its message was unreadable.
+                Some((_, None)) => {}
+                None => refused += 1,
             }
         }
-        self.outbound.list_mut().into_iter().for_each(|list| lost.iter().for_each(|id| _ = list.remove(*id)));
         self.outbound.free_if_empty();
-        lost.len() as u64
+        if !ids.is_empty() {
+            self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
+        }
+        turn.effects.discard(DiscardReason::Refused, refused);
+        turn.effects.discard(reason, count_of(&ids));
+        count_of(&ids)
+    }
+
+    /// Drops the letters of a deleted queue that only wait for a route or a full target. Nobody could correct its policy,
+    /// or purge them.
+    pub(crate) fn discard_refused_letters<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        if self
+            .outbound
+            .list()
+            .and_then(|list| list.lanes.get(&Lane::Refused))
+            .is_some_and(|it| !it.is_empty())
+        {
+            let is_refused = |lane, _: &Waiting, letter: &Letter| lane == Lane::Refused && letter.open == 1;
+            self.discard_letters(is_refused, DiscardReason::QueueDeleted, turn);
+        }
+    }
+
+    /// Marks all dead letters, because a restart would drop the other entries of a deleted queue.
+    pub(crate) fn mark_letters<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
+        let list =
+            self.outbound.list_mut().filter(|_| turn.effects.allowance.marks_letters && turn.log.records());
+        let marks: Vec<_> =
+            list.into_iter().flat_map(|list| list.letters.values_mut()).filter_map(Letter::mark).collect();
+        marks.iter().for_each(|mark| self.commit(mark, turn));
     }
 }

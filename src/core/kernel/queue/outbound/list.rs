@@ -15,7 +15,7 @@ const PLACE_BYTES: usize = 2 * size_of::<LetterId>();
 #[derive(Debug)]
 pub(crate) enum Content {
     Entry(Sequence),
-    /// The message has no entry, because the queue has refused it or is deleted.
+    /// The message has no entry, because the queue has refused it.
     Built(Box<DeadLetter>),
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Letter {
     pub(super) died: Time,
     /// The failed deliveries of its entry, whose own count may be replaced by a mark.
     pub(super) failures: u16,
-    /// Whether the log says that the entry is a dead letter.
+    /// Whether the log says that the entry is a dead letter, or need not say so.
     pub(super) is_marked: bool,
     pub(super) was_routed: bool,
     /// Its lanes, its attempt, and the targets to which it is in flight.
@@ -35,7 +35,7 @@ pub(crate) struct Letter {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
+pub(crate) struct Waiting {
     letters: BTreeSet<LetterId>,
     /// Where the next attempt begins, if the letters take turns.
     pub(super) resumes_at: LetterId,
@@ -93,6 +93,11 @@ impl Waiting {
 
     pub(super) fn is_paused(&self) -> bool {
         self.pause > 0
+    }
+
+    /// Whether the letters wait for more than their turn: for a target, for memory or for disk space.
+    pub(super) fn is_held_up(&self, lane: Lane) -> bool {
+        !self.is_empty() && (lane != Lane::New || (self.is_paused() && !self.is_reading))
     }
 
     /// The letters in the order of their next attempts.
@@ -179,10 +184,10 @@ impl Outbound {
         self.list.as_ref()?.next_lane().map(|(_, waiting)| waiting.due)
     }
 
-    /// Whether letters wait for more than their turn: for a target, for memory or for disk space.
+    /// Whether any lane [is held up](Waiting::is_held_up).
     pub(crate) fn is_waiting(&self) -> bool {
         let mut lanes = self.list.iter().flat_map(|list| &list.lanes);
-        lanes.any(|(lane, it)| !it.is_empty() && (*lane != Lane::New || (it.is_paused() && !it.is_reading)))
+        lanes.any(|(lane, waiting)| waiting.is_held_up(*lane))
     }
 
     pub(super) fn list(&self) -> Option<&List> {

@@ -53,8 +53,6 @@ pub struct BatchReport {
     /// Whether a rejected message lacks the disk space to enter a retry queue. If a whole backlog waited for that, its
     /// consumers would have nothing to acknowledge, and nothing would free space.
     pub is_retry_stuck: bool,
-    /// With more waiting letters than this, no message leaves by the queue's own decision.
-    pub max_waiting: u64,
 }
 
 /// How a flight has ended.
@@ -94,7 +92,7 @@ impl Queue {
     }
 
     /// Takes at most `most` letters of the lane that is due first, and asks the store for the next ones. Only one batch
-    /// may be out at a time, so that letters do not overtake each other. This also works after the queue's deletion.
+    /// may be out at a time, so that letters do not overtake each other.
     pub fn take_letters<L, W>(&mut self, most: usize, turn: &mut Turn<'_, L, W>) -> Option<LetterBatch> {
         let list = self.outbound.list()?;
         let (lane, waiting) = list.next_lane().filter(|(_, it)| it.due <= turn.now)?;
@@ -147,7 +145,7 @@ impl Queue {
         let (contents, cause) = (&mut self.state.contents, letter.cause);
         if let Content::Entry(sequence) = letter.content {
             let Some(entry_index) = contents.find_leaving(sequence) else {
-                // Otherwise its message was unreadable, and is counted.
+                // If the queue still exists, the message was unreadable, and is counted.
                 turn.effects.discard(DiscardReason::QueueDeleted, self.state.deleting.into());
                 self.outbound.list_mut().and_then(|list| list.remove(id));
                 return Ok(None);
@@ -158,6 +156,7 @@ impl Queue {
                 let list = self.outbound.list_mut().ok_or(())?;
                 list.begin_attempt(lane, id);
                 list.cancel_attempt(Lane::Refused, id);
+                turn.effects.more |= self.state.emptying;
                 return Ok(None);
             }
             // A letter is a copy, also of a message that many queues share.
@@ -196,7 +195,7 @@ impl Queue {
         report: BatchReport,
         turn: &mut Turn<'_, L, W>,
     ) -> Departed {
-        let BatchReport { attempts, unsent, is_blocked, is_retry_stuck, max_waiting } = report;
+        let BatchReport { attempts, unsent, is_blocked, is_retry_stuck } = report;
         let (mut ended, now) = (Ended::default(), turn.now);
         let has_moved = attempts.iter().any(|attempt| !attempt.lanes.contains(&lane));
         for LetterAttempt { id, is_routed, reached, flights, lanes } in attempts {
@@ -227,7 +226,7 @@ impl Queue {
                 self.return_rejected(lane, &mut ended, turn);
             }
         }
-        self.finish_letters(ended, Some(max_waiting), turn)
+        self.finish_letters(ended, turn)
     }
 
     /// Ends the flights of letters. Each has the targets that have answered.
@@ -259,14 +258,13 @@ impl Queue {
         if self.state.deleting {
             turn.effects.discard(DiscardReason::QueueDeleted, ended.returned.len() as u64);
         }
-        self.finish_letters(ended, None, turn)
+        self.finish_letters(ended, turn)
     }
 
     /// Puts a letter into lanes, and records that it waits.
     fn let_wait<L: CommandLog, W>(&mut self, id: LetterId, lanes: &[Lane], turn: &mut Turn<'_, L, W>) {
         let Some(list) = self.outbound.list_mut().filter(|_| !lanes.is_empty()) else { return };
-        // Nobody could purge the letters of a deleted queue, or correct its policy.
-        if self.state.is_gone() && lanes.contains(&Lane::Refused) {
+        if self.state.is_gone() {
             return turn.effects.discard(DiscardReason::QueueDeleted, list.remove(id).is_some().into());
         }
         lanes.iter().for_each(|lane| list.join(*lane, id, turn.now));
@@ -286,9 +284,7 @@ impl Queue {
         if letter.open > 0 {
             let Some(entry_index) = entry_index.filter(|_| letter.cause != Cause::Move) else { return };
             contents.set_aside(entry_index);
-            // The letters of an auto-delete queue have to outlive it.
-            let may_unload = !self.discipline.needs_messages() && !self.settings.auto_delete;
-            if may_unload && contents.has_many_letters() {
+            if !self.discipline.needs_messages() && contents.has_many_letters() {
                 contents.leave_to_store(entry_index);
             }
             return;
@@ -349,16 +345,13 @@ impl Queue {
     fn finish_letters<L: CommandLog, W: SharedWindows>(
         &mut self,
         ended: Ended,
-        max_waiting: Option<u64>,
         turn: &mut Turn<'_, L, W>,
     ) -> Departed {
         self.outbound.free_if_empty();
         if self.is_gone() {
             return ended.counts;
         }
-        let waiting = self.state.contents.set_aside.messages;
-        self.state.has_too_many_letters = waiting > STEP_LIMIT as u64
-            && max_waiting.map_or(self.state.has_too_many_letters, |most| waiting > most);
+        self.count_letters(turn);
         let contents = &mut self.state.contents;
         for sequence in ended.returned {
             contents.find(sequence).into_iter().for_each(|it| contents.return_to_ready(it, LEAVING));

@@ -10,7 +10,7 @@ use crate::command::NewEntry;
 use crate::ids::{Sequence, Time};
 use crate::queue::discipline::Residency;
 use crate::queue::entries::contents::Contents;
-use crate::queue::entries::entry::{ACQUIRED, Entry, LEAVING, LOADED, MessageLocation, SPILLED};
+use crate::queue::entries::entry::{ACQUIRED, Entry, LOADED, MessageLocation, SPILLED};
 use crate::queue::entries::message_memory::{release_message, view};
 use crate::queue::entries::pages::{FRONT_LEAST, PAGE_LEAST, PAGE_MOST, PagePlace};
 use crate::queue::entries::priority_level::PriorityLevel;
@@ -45,9 +45,6 @@ impl Paging<'_> {
         let Contents { levels, chunks, shared_bytes, .. } = &mut self.state.contents;
         let mut has_unstored = false;
         for entry in levels.iter_mut().flat_map(PriorityLevel::iter_mut) {
-            if self.keeps_leaving && entry.has(LEAVING) {
-                continue;
-            }
             if entry.position == 0 {
                 has_unstored = true;
             } else if !is_needed(entry, activity) {
@@ -82,9 +79,7 @@ impl Paging<'_> {
                 };
                 first = unstored.find(reaches_limit).map_or(first, |entry| entry.sequence);
             }
-            for entry in
-                level.iter_mut().filter(|it| it.position == 0 && !(self.keeps_leaving && it.has(LEAVING)))
-            {
+            for entry in level.iter_mut().filter(|entry| entry.position == 0) {
                 if let Some(message) =
                     view(chunks, entry).filter(|_| bytes < max_bytes && entry.sequence >= first)
                 {

@@ -21,8 +21,6 @@ use crate::queue::state::State;
 pub struct Paging<'q> {
     pub(super) state: &'q mut State,
     pub(super) residency: Residency,
-    /// Whether the messages of leaving entries stay in memory. The letters of an auto-delete queue have to outlive it.
-    pub(super) keeps_leaving: bool,
 }
 
 /// For each entry in the front, a queue needs this many bytes of its memory budget.

@@ -175,6 +175,19 @@ impl Queue {
     ) -> Result<u64, QueueGone> {
         self.check_usable()?;
         let letters = self.purge_letters(false, turn);
+        let purged = self.drop_ready(before, turn);
+        self.counters.purged += purged;
+        turn.effects.discard(DiscardReason::Purged, purged);
+        self.finish(turn);
+        Ok(letters + purged)
+    }
+
+    /// Drops the next ready messages below `before`, and returns their number.
+    pub(crate) fn drop_ready<L: CommandLog, W>(
+        &mut self,
+        before: Sequence,
+        turn: &mut Turn<'_, L, W>,
+    ) -> u64 {
         let (mut ids, mut purged) = (Vec::new(), 0);
         for level_index in 0..self.state.contents.levels.len() {
             while let Some(place) = self.state.contents.levels[level_index].next_ready() {
@@ -198,14 +211,12 @@ impl Queue {
         if !ids.is_empty() {
             self.commit(&Command::Drop { ids: &ids, reason: DropReason::Purged }, turn);
         }
-        self.counters.purged += purged;
-        turn.effects.discard(DiscardReason::Purged, purged);
-        self.finish(turn);
-        Ok(letters + purged)
+        purged
     }
 
     /// Delete the queue, and cancel its consumers. Its messages are dropped without being dead-lettered. If
-    /// the queue has an alternate exchange, they go there in several steps: see [`Queue::is_emptying`].
+    /// the queue has an alternate exchange, they go there. That takes several steps, as does sending the letters that
+    /// the queue already has: see [`Queue::is_emptying`].
     /// Returns the number of ready messages that go.
     ///
     /// # Errors
@@ -227,7 +238,8 @@ impl Queue {
             return Err(Refusal::NotEmpty(self.settings.name.to_string()).into());
         }
         self.consumers.cancel_all(turn);
-        if self.state.holds_anything() && self.alternate_exchange().is_some() {
+        if self.letters() > 0 || (self.state.holds_anything() && self.alternate_exchange().is_some()) {
+            self.mark_letters(turn);
             self.begin_emptying(turn);
             self.finish(turn);
         } else {
@@ -254,15 +266,12 @@ impl Queue {
         Ok(messages)
     }
 
-    /// Messages that are on their way to another queue are not discarded here, because they may still arrive.
+    /// Letters that are in flight to another queue are not discarded here, because they may still arrive.
     fn delete_with_messages<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let delayed = self.state.contents.schedule.as_mut().map_or(0, |schedule| schedule.reserve_all());
-        let letters = self.detach_letters(turn.now);
+        self.discard_letters(|_, _, _| true, DiscardReason::QueueDeleted, turn);
         let unread = self.pending.take_unread().len() as u64;
-        turn.effects.discard(
-            DiscardReason::QueueDeleted,
-            self.state.undecided_messages() + delayed + letters + unread,
-        );
+        turn.effects.discard(DiscardReason::QueueDeleted, self.state.undecided_messages() + delayed + unread);
         self.state.deleting = true;
         self.commit(&Command::Delete, turn);
     }

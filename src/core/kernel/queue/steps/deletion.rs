@@ -1,8 +1,8 @@
-//! A deleted queue hands its messages on to its alternate exchange, in steps of limited size.
+//! A deleted queue sends its letters, and hands its other messages on to its alternate exchange, in steps of limited size.
 //!
 //! 1. [`Queue::delete`] makes further operations fail with [`QueueGone`]. Unsettled messages become ready
 //!    again.
-//! 2. Each step adds the next entries to the outbound list.
+//! 2. Each step adds the next entries to the outbound list, or drops them if there is no alternate exchange.
 //! 3. They are removed when the target queues have them.
 //! 4. When nothing is left, the deletion is recorded.
 //!
@@ -14,10 +14,10 @@ use crate::ids::Sequence;
 use crate::message::DeathReason;
 use crate::queue::entries::entry::ACQUIRED;
 use crate::queue::entries::priority_level::PriorityLevel;
-use crate::queue::{Cause, Queue, QueueGone, Turn};
+use crate::queue::{Cause, DiscardReason, Queue, QueueGone, Turn};
 
 impl Queue {
-    /// Whether the queue was deleted, and still hands its messages on to its alternate exchange.
+    /// Whether the queue was deleted, and still hands its messages on to other queues.
     #[must_use]
     pub fn is_emptying(&self) -> bool {
         self.state.emptying && !self.is_gone()
@@ -61,11 +61,14 @@ impl Queue {
     /// Send the next entries to the alternate exchange, in delivery order. When nothing is left, delete the
     /// queue.
     pub(crate) fn continue_emptying<L: CommandLog, W>(&mut self, turn: &mut Turn<'_, L, W>) {
-        if self.alternate_exchange().is_none() {
-            return;
-        }
         self.activate_due(turn);
-        while self.state.may_send_more(1) {
+        self.discard_refused_letters(turn);
+        let has_alternate = self.alternate_exchange().is_some();
+        if !has_alternate {
+            let dropped = self.drop_ready(Sequence(u64::MAX), turn);
+            turn.effects.discard(DiscardReason::QueueDeleted, dropped);
+        }
+        while has_alternate && self.state.may_send_more(1) {
             let Some(entry_index) = self.state.contents.next_ready() else { break };
             let entry = self.state.contents.at(entry_index);
             if entry.expired_before(self.state.expiry_check(turn.now)) {
@@ -73,14 +76,14 @@ impl Queue {
                     break;
                 }
             } else {
-                self.send_entry(entry_index, Cause::Alternate(DeathReason::Rejected), turn.now);
+                self.send_entry(entry_index, Cause::Alternate(DeathReason::Rejected), turn);
             }
         }
         let was_full = !self.state.may_send_more(1);
         self.flush_drops(turn);
         // If all entries of a step had expired, no departure will cause the next step.
         turn.effects.more |= was_full && self.state.may_send_more(1);
-        if !self.state.holds_anything() {
+        if !self.state.holds_anything() && self.letters() == 0 {
             self.state.deleting = true;
             self.commit(&Command::Delete, turn);
             turn.effects.emptied = true;

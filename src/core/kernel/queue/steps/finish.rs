@@ -15,6 +15,9 @@ impl Queue {
         if let Some(keys) = self.discipline.keys_mut() {
             keys.drop_replaced(&mut self.state, &mut turn.effects.scratch.replaced);
         }
+        if self.state.has_too_many_letters {
+            self.count_letters(turn);
+        }
         if self.pending.has_unread() {
             self.continue_unread_requeues(turn);
         }

@@ -58,9 +58,9 @@ impl Queue {
                 turn.effects.more = true;
                 break;
             }
-            // A long queue would otherwise load all its pages. The departure of letters causes the next step.
+            // A long queue would otherwise load all its pages. The next attempt of its letters causes another step.
             let is_stored = matches!(contents.at(entry_index).location, MessageLocation::Stored);
-            if dead_letter && is_stored && !self.state.may_send_more(1) {
+            if dead_letter && (self.state.has_too_many_letters || (is_stored && !contents.keeps_pace(1))) {
                 break;
             }
             displaced += 1;

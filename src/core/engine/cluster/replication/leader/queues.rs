@@ -91,7 +91,7 @@ impl LedQueues {
                     cell: Arc::clone(cell),
                     settings: Arc::clone(&stored.head.settings),
                 });
-                queues.resume_emptying(cell, now);
+                queues.resume_emptying(cell, &stored.head.settings, now);
             }
             if !self.incoming.contains(&cell.id()) {
                 take_over_queue(

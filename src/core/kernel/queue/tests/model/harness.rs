@@ -250,7 +250,7 @@ impl<L: CommandLog> Bench<L> {
             self.step(|queue, turn| queue.moved(&moved, turn)).expect("the queue exists");
         }
         if !attempts.is_empty() {
-            let report = BatchReport { attempts, max_waiting: u64::MAX, ..BatchReport::default() };
+            let report = BatchReport { attempts, ..BatchReport::default() };
             self.step(|queue, turn| queue.end_attempts(Lane::New, report, turn));
         }
     }

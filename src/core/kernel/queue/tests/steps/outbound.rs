@@ -5,7 +5,9 @@ use crate::ids::QueueId;
 use crate::message::{DeathReason, Message};
 use crate::queue::entries::entry::add_failures;
 use crate::queue::tests::model::harness::{Bench, acking, text_of};
-use crate::queue::{BatchReport, Cause, DeadLetter, Lane, LetterAnswer, LetterAttempt, LetterBatch};
+use crate::queue::{
+    BatchReport, Cause, DeadLetter, DiscardReason, Lane, LetterAnswer, LetterAttempt, LetterBatch,
+};
 use crate::settings::Limits;
 
 const AWAY: Lane = Lane::Place(1);
@@ -36,7 +38,7 @@ fn take(bench: &mut Bench) -> LetterBatch {
 fn attempt(bench: &mut Bench, result: impl Fn(&DeadLetter) -> LetterAttempt) -> (Lane, Vec<String>) {
     let LetterBatch { lane, letters, .. } = take(bench);
     let attempts = letters.iter().map(|it| LetterAttempt { id: it.id, ..result(it) }).collect();
-    let report = BatchReport { attempts, max_waiting: u64::MAX, ..BatchReport::default() };
+    let report = BatchReport { attempts, ..BatchReport::default() };
     bench.step(|queue, turn| queue.end_attempts(lane, report, turn));
     (lane, letters.iter().map(|it| text_of(&Message::view(&it.message))).collect())
 }
@@ -98,7 +100,7 @@ fn a_rejected_message_that_waits_is_a_dead_letter_for_the_next_leader_too() {
 
 #[test]
 fn failed_deliveries_never_become_a_mark() {
-    assert_eq!([65_531, 65_532, u16::MAX].map(|count| add_failures(count, 1)), [65_532, 65_532, u16::MAX]);
+    assert_eq!([65_529, 65_530, u16::MAX].map(|count| add_failures(count, 1)), [65_530, 65_530, u16::MAX]);
 }
 
 #[test]
@@ -115,9 +117,30 @@ fn a_purge_drops_the_letters_that_wait_and_spares_those_that_are_about_to_be_sen
 }
 
 #[test]
-fn letters_outlive_their_queue() {
+fn a_deleted_queue_drops_its_other_messages_and_ends_with_its_last_letter() {
     let mut bench = rejected(&["last"]);
-    bench.step(|queue, turn| queue.delete_outright(turn)).expect("it exists");
-    assert_eq!(attempt(&mut bench, arrives), texts(Lane::New, &["last"]));
-    assert_eq!(bench.queue.letters(), 0);
+    attempt(&mut bench, waits_in(AWAY));
+    bench.publish_bodies(&["delivered"]);
+
+    bench.step(|queue, turn| queue.delete(false, false, turn)).expect("it exists");
+
+    assert!(bench.queue.is_emptying());
+    assert_eq!(bench.effects.discarded, [(DiscardReason::QueueDeleted, 1)]);
+    assert_eq!(attempt(&mut bench, arrives), texts(AWAY, &["last"]));
+    assert!(bench.queue.is_gone() && bench.effects.emptied);
+}
+
+#[test]
+fn messages_expire_only_as_far_as_the_list_may_grow() {
+    let limits =
+        Limits { dead_letter_exchange: Some("dead".to_owned()), message_ttl: Some(0), ..Limits::default() };
+    let mut bench = Bench::limited(limits);
+    (bench.takes_letters, bench.effects.allowance.max_letters) = (false, 2);
+    bench.publish_bodies(&["a", "b", "c"]);
+    assert_eq!(attempt(&mut bench, waits_in(Lane::Refused)), texts(Lane::New, &["a", "b"]));
+    assert_eq!((bench.queue.ready().messages, bench.effects.deadline), (1, None));
+
+    attempt(&mut bench, arrives);
+
+    assert_eq!(attempt(&mut bench, arrives), texts(Lane::New, &["c"]));
 }
