@@ -9,6 +9,7 @@ import pika
 import pytest
 
 from support.client import Client
+from support.metrics import samples
 from support.node import after
 from support.publishing import PERSISTENT, publish_numbers
 from support.steps import Inbox, channel_refused, depth, get_bodies, get_one, wait_depth
@@ -237,7 +238,7 @@ def test_a_queue_that_is_deleted_after_a_rejection_still_sends_the_letters_that_
     worker.close()
 
     assert Inbox(channel, "due", auto_ack=True).wait(len(bodies)) == bodies
-    until(lambda: node.metrics()["fairlead_queues_bequeathing"] == 0, "the end of the deleted queue")
+    until(lambda: samples(node, "queues_bequeathing")[0][1] == 0, "the end of the deleted queue")
 
 
 def test_rejections_stop_with_the_deliveries_before_their_letters_fill_the_memory(make_node):

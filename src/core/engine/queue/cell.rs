@@ -233,6 +233,9 @@ impl QueueCell {
             if self.has_reserve {
                 add_reserve(&mut scratch.effects.allowance, queues.runtime.memory());
             }
+        } else if inner.queue.limits().dead_letter_exchange.is_some() {
+            // Without a journal, every message is in memory anyway, but a letter takes several times as much as a small one.
+            scratch.effects.allowance.max_letters = queues.runtime.memory().max_unsettled();
         }
         inner.queue.set_delay_admission(queues.runtime.memory().delay_admission());
         guard

@@ -278,12 +278,12 @@ fn a_deadline_that_stays_in_the_past_stops_no_timer() {
 #[test]
 fn waiting_letters_stop_the_expiry_only_at_their_share_of_memory() {
     let authentication = Authentication { disabled: true, ..Authentication::default() };
-    let broker = broker_with(Settings { authentication, memory_limit: 4096 * 2048, ..Settings::default() });
+    let broker = broker_with(Settings { authentication, memory_limit: 4096 * 1024, ..Settings::default() });
     let mut client = Client::new(&broker);
     client.declare("source", at_least_once(Limits::default())).unwrap();
     client.publish(&vec![publish("", "source", "x"); 6000]);
     wait(&broker, &mut client, 11);
-    assert_eq!(client.counts("source"), (6000 - 4096 - 1024, 0));
+    assert_eq!(client.counts("source"), (6000 - 4096, 0));
     client.declare("morgue", QueueSettings::default()).unwrap();
     (0..10).for_each(|_| wait(&broker, &mut client, 1000));
     assert_eq!((client.counts("source"), client.counts("morgue")), ((0, 0), (6000, 0)));

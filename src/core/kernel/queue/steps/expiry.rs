@@ -48,9 +48,6 @@ impl Queue {
             self.trim_at = Time(0);
             self.state.contents.trim();
         }
-        if self.idle_end().is_some_and(|end| end <= turn.now) {
-            turn.effects.delete_me = true;
-        }
         if self.delete_time().0 != 0 && self.delete_time() <= turn.now {
             turn.effects.delete_me = true;
             // The queue asks only once.
@@ -60,6 +57,10 @@ impl Queue {
         self.gate.clear_deadline();
         self.dispatch(turn);
         self.finish(turn);
+        // This comes last, because the step may have added dead letters.
+        if self.idle_end().is_some_and(|end| end <= turn.now) {
+            turn.effects.delete_me = true;
+        }
         Ok(())
     }
 
@@ -85,7 +86,7 @@ impl Queue {
     /// When the queue expires because nobody uses it.
     pub(crate) fn idle_end(&self) -> Option<Time> {
         let expires = self.state.limits.expires?;
-        // Dead letters that wait for their target would be deleted with the queue.
+        // The deletion would drop the dead letters that a target has refused.
         (self.consumers.len() == 0 && !self.state.emptying && self.outbound.len() == 0)
             .then(|| self.last_used.after_milliseconds(expires))
     }

@@ -169,11 +169,11 @@ proptest! {
 }
 
 #[test]
-fn a_message_whose_dead_letter_has_not_left_is_flagged_for_the_next_leader() {
+fn without_marks_a_message_whose_dead_letter_has_not_left_is_flagged_for_the_next_leader() {
     let limits =
         Limits { max_messages: Some(1), dead_letter_exchange: Some("dead".into()), ..Limits::default() };
     let mut bench = Bench::late(&QueueSettings { limits, ..QueueSettings::default() });
-    bench.log.is_handed_over = true;
+    (bench.log.is_handed_over, bench.effects.allowance.marks_letters) = (true, false);
     bench.publish_bodies(&["displaced", "kept"]);
     bench.apply_all();
     assert_eq!(bench.get(false).map(|it| (it.1, it.2)), Some(("kept".to_owned(), false)));
