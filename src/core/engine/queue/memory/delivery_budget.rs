@@ -147,7 +147,7 @@ impl DeliveryBudget {
         let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.share(budget::OVERDRAWN));
         let most = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
         // Each of the two kinds may always have a few.
-        let max_unsettled = (most + least).saturating_sub(letters).min(most);
+        let max_unsettled = most.max(least + letters.min(least)).saturating_sub(letters);
         Allowance {
             large_above: if is_overdrawn { LARGE_WHEN_FULL } else { LARGE_MESSAGE },
             large_bytes: if self.has_waiting() { 0 } else { room },
