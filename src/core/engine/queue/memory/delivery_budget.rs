@@ -142,7 +142,11 @@ impl DeliveryBudget {
     pub(crate) fn allowance(&self, runtime: &Runtime, own_unsettled: u64, letters: u64) -> Allowance {
         let (memory, room) = (runtime.memory(), self.room(runtime.memory()));
         let (bound, unsettled) = (memory.max_unsettled(), self.unsettled.load(Ordering::Relaxed));
-        let up_to = |bound: u64| own_unsettled + bound.saturating_sub(unsettled);
+        // A step replaces the deliveries that it turns into letters, so letters beyond the bound have to reduce the next ones.
+        let up_to = |bound: u64| {
+            let excess = unsettled.saturating_sub(bound).min(letters);
+            (own_unsettled + bound.saturating_sub(unsettled)).saturating_sub(excess)
+        };
         let least = memory.for_unsettled(LEAST_UNSETTLED);
         let is_overdrawn = room == 0 && held(memory) > memory.for_deliveries(memory.share(budget::OVERDRAWN));
         let most = up_to(bound / 4 * 3).max(up_to(bound).clamp(least, FEW_UNSETTLED));
