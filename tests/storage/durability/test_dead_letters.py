@@ -1,9 +1,11 @@
 """Dead letters are not lost to a full or missing target, to the order of the startup, or to the search for cycles."""
 
 import json
+import re
 import signal
 import time
 import urllib.request
+from pathlib import Path
 
 import pika
 import pytest
@@ -241,6 +243,7 @@ def test_a_queue_that_is_deleted_after_a_rejection_still_sends_the_letters_that_
     until(lambda: samples(node, "queues_bequeathing")[0][1] == 0, "the end of the deleted queue")
 
 
+@pytest.mark.memory_limit(None, reason="the code of a debug build alone is as large as this test's limit, so the test subtracts it")
 def test_rejections_stop_with_the_deliveries_before_their_letters_fill_the_memory(make_node):
     node = make_node("memory: {limit: 64 MiB}").start()
     channel, count = node.channel(confirms=False), 70_000
@@ -253,8 +256,10 @@ def test_rejections_stop_with_the_deliveries_before_their_letters_fill_the_memor
         channel.connection.process_data_events(0.05)
         return condition(node.queue("wait"))
 
-    until(lambda: has(lambda it: it["messages_dlx"] > 10_000 and it["messages_unacknowledged"] == 0), "the limit")
+    until(lambda: has(lambda it: it["messages_dlx"] > 49_000 and it["messages_unacknowledged"] == 0), "the limit")
     assert node.queue("wait")["messages_ready"] > 0
 
     node.channel().queue_declare("due", durable=True)
     until(lambda: has(lambda _: node.queue("due")["messages"] == count), "all letters")
+    kibibytes = dict(re.findall(r"(\w+):\s+(\d+) kB", Path(f"/proc/{node.process.pid}/status").read_text()))
+    assert int(kibibytes["VmHWM"]) - int(kibibytes["RssFile"]) < 64 << 10
