@@ -67,7 +67,7 @@ impl Letter {
     pub(super) fn mark(&mut self) -> Option<Command<'static>> {
         let (Cause::Death(reason) | Cause::Alternate(reason)) = self.cause else { return None };
         let command = Command::Redeliver { sequence: self.sequence()?, failures: mark_of(reason) };
-        (!std::mem::replace(&mut self.is_marked, true)).then_some(command)
+        std::mem::take(&mut self.needs_mark).then_some(command)
     }
 }
 
@@ -106,7 +106,8 @@ impl Queue {
         reason: DeathReason,
         turn: &mut Turn<'_, L, W>,
     ) {
-        let mut letter = self.begin_leaving(entry_index, self.cause_of(reason), turn);
+        let mut letter =
+ Letter { needs_mark: true, ..self.begin_leaving(entry_index, self.cause_of(reason), turn) };
         // A new leader may find the entry ready and deliver it after later messages, which only a redelivery may do.
         if turn.log.is_handed_over() {
             let sequence = self.state.contents.at(entry_index).sequence;
@@ -119,7 +120,7 @@ impl Queue {
     /// Adds an entry to the outbound list that needs no mark, because it would leave in the same way after a restart.
     pub(crate) fn send_entry<L, W>(&mut self, entry_index: EntryIndex, cause: Cause, turn: &Turn<'_, L, W>) {
         let letter = self.begin_leaving(entry_index, cause, turn);
-        self.outbound.push(Letter { is_marked: true, ..letter });
+        self.outbound.push(letter);
     }
 
     /// Compares the length of the list with what this step allows.
@@ -171,7 +172,7 @@ impl Queue {
             let Some(entry_index) = self.state.contents.find(sequence) else { continue };
             self.state.contents.mark_leaving(entry_index);
             let letter = Letter::new(Content::Entry(sequence), self.cause_of(reason), Time(0));
-            self.outbound.push(Letter { is_marked: true, ..letter });
+            self.outbound.push(letter);
         }
     }
 

@@ -26,8 +26,8 @@ pub(crate) struct Letter {
     pub(super) died: Time,
     /// The failed deliveries of its entry, whose own count may be replaced by a mark.
     pub(super) failures: u16,
-    /// Whether the log says that the entry is a dead letter, or need not say so.
-    pub(super) is_marked: bool,
+    /// Whether a restart would make the entry an ordinary message again.
+    pub(super) needs_mark: bool,
     pub(super) was_routed: bool,
     /// Its lanes, its attempt, and the targets to which it is in flight.
     pub(super) open: u32,
@@ -65,7 +65,7 @@ pub(super) struct List {
 impl Letter {
     pub(super) fn new(content: Content, cause: Cause, died: Time) -> Letter {
         let reached = Vec::new();
-        Letter { content, cause, died, failures: 0, is_marked: false, was_routed: false, open: 0, reached }
+        Letter { content, cause, died, failures: 0, needs_mark: false, was_routed: false, open: 0, reached }
     }
 
     pub(super) fn sequence(&self) -> Option<Sequence> {
