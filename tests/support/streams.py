@@ -64,9 +64,11 @@ def release_into_full_and_deduplicating_queues(node, owner):
     declare(owner, "audit").queue_bind("audit", "spread")
     for job in jobs * 2:
         send_delayed(channel, "spread", "", job, 1, message_id=job)
-    until(lambda: [owner.queue(name)["messages"] for name in ("full", "audit")] == [20, 40], "the due messages")
+    until(lambda: [owner.queue(name)["messages"] for name in ("full", "audit")] == [5, 40], "the due messages")
+    until(lambda: node.queue("amq.delayed.spread")["messages_dlx"] == 30, "the other jobs wait for the full queue")
+    assert sorted(Inbox(node.channel(), "full").wait(20)) == sorted(job.encode() for job in jobs)
     until(lambda: owner.queue("full")["message_stats"]["duplicates"] == 20, "the duplicates")
-    assert take_all(channel, "full").split() == jobs
+    assert owner.queue("audit")["messages"] == 40
 
 
 def repeat_with_a_delay_in_one_batch(node):

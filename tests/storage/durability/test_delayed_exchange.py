@@ -80,11 +80,25 @@ def test_a_message_without_a_route_is_counted(node, channel):
     until(lambda: Client(node).get("discards")["reasons"]["unroutable"] == 1)
 
 
-def test_a_full_queue_takes_a_due_message_and_holds_up_no_other(node, channel):
+def test_a_due_message_waits_for_a_full_queue_and_holds_up_no_other(node, channel):
     declare(node, "full", max_length=1, overflow="reject-publish").queue_bind("full", "later", "full")
     for key, body in [("full", "first"), ("full", "second"), ("k", "other")]:
         send_delayed(channel, "later", key, body, 1)
-    assert [get_one(channel, queue).body for queue in ("q", "full", "full")] == [b"other", b"first", b"second"]
+    assert get_one(channel, "q").body == b"other"
+    until(lambda: (node.queue("full")["messages"], node.queue(HOLDING)["messages_dlx"]) == (1, 1), "the second message waits")
+    assert [get_one(channel, "full").body for _ in range(2)] == [b"first", b"second"]
+
+
+def test_a_restart_does_not_repeat_a_due_message_that_waits_for_another_queue(node, channel, how):
+    declare(node, "full", max_length=1, overflow="reject-publish").queue_bind("full", "later", "k")
+    for body in ("first", "second"):
+        send_delayed(channel, "later", "k", body, 1)
+    until(lambda: (node.queue("q")["messages"], node.queue(HOLDING)["messages_dlx"]) == (2, 1), "the second message waits")
+    node.restart(how)
+    channel = node.channel()
+    assert [get_one(channel, "full").body for _ in range(2)] == [b"first", b"second"]
+    send_delayed(channel, "later", "k", "last", 1)
+    assert Inbox(channel, "q").wait(3) == [b"first", b"second", b"last"]
 
 
 def test_a_due_message_is_checked_and_routed_once(node):

@@ -1,6 +1,8 @@
 //! The clock. Time and randomness enter the engine only here; everything else takes them as arguments.
 
 use fairlead_kernel::Time;
+use fairlead_kernel::queue::Generation;
+use sha2::{Digest, Sha256};
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -151,6 +153,15 @@ impl Clock {
         let mixed = (state ^ (state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         mixed ^ (mixed >> 31)
+    }
+
+    /// Other brokers see generations, so the digest keeps them from learning this broker's seeds.
+    pub(crate) fn new_generation(&self) -> Generation {
+        let word = || {
+            let digest = Sha256::digest([self.seed(), self.started().0].map(u64::to_be_bytes).as_flattened());
+            digest.iter().take(8).fold(0, |word, byte| word << 8 | u64::from(*byte))
+        };
+        Generation(word(), word())
     }
 }
 

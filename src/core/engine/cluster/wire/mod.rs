@@ -248,7 +248,7 @@ const EXTRA_KEYS: u8 = 1;
 const DELAYED: u8 = 2;
 /// The flag of a message that another queue has passed on.
 const TRANSFER: u8 = 4;
-/// A transfer from a delayed exchange.
+/// A message that is due. A full queue refuses it, unless it is also a [`TRANSFER`] or its node has format 16.
 const RELEASED: u8 = 8;
 /// The flag of a publish whose session follows. Cluster format 17.
 const SESSION: u8 = 16;
@@ -276,6 +276,7 @@ impl<'m> Writer<'_, 'm> {
                 Source::Client | Source::StreamCopy => 0,
                 Source::Transfer | Source::KeptTransfer => TRANSFER,
                 Source::ReleasedDelay => TRANSFER | RELEASED,
+                Source::Due => RELEASED,
             };
         self.out.put_slice(&[publish.priority, publish.mandatory.into(), flags]);
         if let Some(due) = publish.due {
@@ -409,6 +410,7 @@ impl<'a> Reader<'a> {
                     // A transfer is mandatory if its sender handles a refusal.
                     TRANSFER if mandatory => Source::KeptTransfer,
                     TRANSFER => Source::Transfer,
+                    RELEASED => Source::Due,
                     _ => Source::ReleasedDelay,
                 },
                 user_id,

@@ -32,7 +32,7 @@ pub(crate) fn disk_bytes(message: &Arc<Message>, queues: usize) -> u64 {
 /// The source as which a target queue admits a letter.
 pub(super) fn source_of(cause: Cause, is_kept: bool) -> Source {
     match cause {
-        Cause::Due => Source::ReleasedDelay,
+        Cause::Due => Source::Due,
         _ if is_kept => Source::KeptTransfer,
         _ => Source::Transfer,
     }

@@ -160,6 +160,10 @@ impl Queues {
             if let Some(room) = room.filter(|room| room.bytes > 0) {
                 q.turn.effects.allowance.extend(room.bytes, room.largest);
             }
+            if q.queue.needs_generation() {
+                // A deleted queue sends its last letters without ids.
+                let _ = q.queue.name_generation(self.runtime.clock().new_generation(), &mut q.turn);
+            }
             q.queue.take_letters(most, &mut q.turn)
         });
         if let Some(batch) = batch {

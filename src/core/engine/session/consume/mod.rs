@@ -7,7 +7,6 @@ pub(crate) mod settle;
 pub(crate) mod subscriptions;
 
 use crate::queue::{LockedQueue, QueueCell, REPLY_BYTES, REPLY_PREFIX, SessionWindow};
-use crate::runtime::Clock;
 use crate::runtime::events::BrokerEvent;
 use crate::session::caller::Caller;
 use crate::session::consume::subscriptions::Subscriptions;
@@ -15,25 +14,15 @@ use crate::session::requests::Answer;
 use crate::session::table::SessionTable;
 use fairlead_arguments::compatibility::Place;
 use fairlead_kernel::effect::Slot;
-use fairlead_kernel::queue::{Attachment, Generation, QueueError};
+use fairlead_kernel::queue::{Attachment, QueueError};
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::selector::Selector;
 use fairlead_kernel::session::{Event, Reply, Unsettled};
 use fairlead_kernel::settings::{ConsumerSettings, Limits};
 use fairlead_kernel::topology::QueueUse;
 use fairlead_kernel::{ConsumerId, Refusal, Sequence, SessionId, Time};
-use sha2::{Digest, Sha256};
 use std::sync::Arc;
 use subscriptions::Consumer;
-
-/// Other brokers see generations, so the digest keeps them from learning this broker's seeds.
-fn new_generation(clock: &Clock) -> Generation {
-    let word = || {
-        let digest = Sha256::digest([clock.seed(), clock.started().0].map(u64::to_be_bytes).as_flattened());
-        digest.iter().take(8).fold(0, |word, byte| word << 8 | u64::from(*byte))
-    };
-    Generation(word(), word())
-}
 
 /// Executes the requests that add, cancel and control the consumers of one connection.
 pub(crate) struct Consuming<'a> {
@@ -112,7 +101,7 @@ impl Consuming<'_> {
                 q.turn.windows.set(caller.id, session, window);
             }
             if settings.origin_ids {
-                q.queue.name_generation(new_generation(caller.services.clock()), &mut q.turn)?;
+                q.queue.name_generation(caller.services.clock().new_generation(), &mut q.turn)?;
             }
             q.queue.attach(&attachment, &mut q.turn).inspect(|slot| q.link(*slot, caller.outbox()))
         });

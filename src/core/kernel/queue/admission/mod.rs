@@ -22,12 +22,13 @@ use room::Room;
 pub enum Source {
     /// A client or a bridge publishes them.
     Client,
-    /// They have waited in a delayed exchange or in MQTT's inbox, and are now due.
+    /// They have waited in MQTT's inbox, and are now due.
     ReleasedDelay,
+    /// They have waited in a delayed exchange, which keeps those that the queue refuses.
+    Due,
     /// They come from another queue, as dead letters or by an operator's move, or the broker has created them.
     Transfer,
-    /// A transfer that stays in its source if the queue refuses it. A refusal creates no dead letter, because each
-    /// attempt would create another one.
+    /// A transfer that stays in its source if the queue refuses it.
     KeptTransfer,
     /// A bridge copies them from another stream. A stream recognises such entries by their origin ids.
     StreamCopy,
@@ -37,17 +38,22 @@ impl Source {
     /// A transfer may be the only copy of a message that this queue has had before.
     fn checks_ids(self) -> bool {
         match self {
-            Source::Client | Source::ReleasedDelay => true,
+            Source::Client | Source::ReleasedDelay | Source::Due => true,
             Source::Transfer | Source::KeptTransfer | Source::StreamCopy => false,
         }
     }
 
-    /// A due message was confirmed long ago, and would have to be routed a second time if one of its queues refused it.
+    /// MQTT's inbox has confirmed its message long ago, and cannot keep it for one queue.
     fn needs_room(self) -> bool {
         match self {
-            Source::Client | Source::Transfer | Source::KeptTransfer => true,
+            Source::Client | Source::Due | Source::Transfer | Source::KeptTransfer => true,
             Source::ReleasedDelay | Source::StreamCopy => false,
         }
+    }
+
+    /// Whether the sender keeps a refused message, and tries again. Each attempt would create another dead letter.
+    fn keeps_refused(self) -> bool {
+        matches!(self, Source::KeptTransfer | Source::Due)
     }
 }
 
@@ -343,7 +349,7 @@ impl Queue {
         let limits = &self.state.limits;
         if limits.overflow == Some(Overflow::RejectDeadLetter)
             && limits.dead_letter_exchange.is_some()
-            && admission.source != Source::KeptTransfer
+            && !admission.source.keeps_refused()
         {
             for entry in effects.refused.iter().map(|at| &entries[*at as usize]).filter(|it| !it.is_delayed())
             {

@@ -1,9 +1,9 @@
 //! The holding queue of a delayed exchange. Its messages wait in the schedule. When they are due, they return to the
-//! exchange as at-least-once dead letters do, so a crash can duplicate one but cannot lose it.
+//! exchange as at-least-once dead letters do. They carry origin ids, so their targets store them only once.
 
 use crate::command::CommandLog;
 use crate::delay::{EXCHANGE_DELAY, exchange_delay};
-use crate::ids::Time;
+use crate::ids::{OriginId, Sequence, Time};
 use crate::message::{HeadEdit, HeadReader, Message, MessageView};
 use crate::properties::Field;
 use crate::queue::entries::entry::earlier;
@@ -16,7 +16,7 @@ pub(crate) fn delay_of(message: &MessageView<'_>, reader: &dyn HeadReader) -> Op
 }
 
 /// The message with its delay negated, as RabbitMQ's plugin delivers it. No delayed exchange holds it again.
-pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader) -> Arc<Message> {
+pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader, id: Option<OriginId>) -> Arc<Message> {
     let delay = -i64::try_from(delay_of(message, reader).unwrap_or(0)).unwrap_or(i64::MAX);
     // Spring AMQP reads the header only if it has the type that it gives to the delay.
     let delay = match (reader.header(message.head, EXCHANGE_DELAY), i32::try_from(delay)) {
@@ -27,6 +27,9 @@ pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader) -> Ar
     let mut message = Arc::unwrap_or_clone(message.to_shared());
     if let Some(head) = reader.edited(&message.head, &edit) {
         message.head = head.into();
+    }
+    if id.is_some() {
+        message.overlay.get_or_insert_default().origin_id = id;
     }
     Arc::new(message)
 }
@@ -47,6 +50,22 @@ impl Queue {
     #[must_use]
     pub fn delayed_exchange(&self) -> Option<&Arc<str>> {
         self.extended.0.as_ref()?.settings.delayed_exchange.as_ref()
+    }
+
+    /// Whether due messages wait for [`Queue::name_generation`].
+    #[must_use]
+    pub fn needs_generation(&self) -> bool {
+        self.delayed_exchange().is_some() && !self.origins.has_generation()
+    }
+
+    /// The sequence below which entries may be sent as letters. A due message waits until a crash cannot change its id.
+    pub(crate) fn sendable_below(&mut self, log: &impl CommandLog) -> Sequence {
+        // No later process or leader sends the messages of a deleted queue.
+        if self.delayed_exchange().is_none() || self.state.is_gone() {
+            return Sequence(u64::MAX);
+        }
+        self.origins.raise_floor(&self.state, log);
+        self.origins.stable_below(&self.state, log)
     }
 
     /// Sends the next due messages to the delayed exchange.

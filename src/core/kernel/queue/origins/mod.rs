@@ -1,10 +1,10 @@
-//! Origin ids, by which a queue stores a message from a bridge only once. docs/internals/origin-ids.md has the safety
-//! argument.
+//! Origin ids, by which a queue stores a message from a bridge or a delayed exchange only once.
+//! docs/internals/origin-ids.md has the safety argument.
 //!
-//! - `source`: gives ids to the deliveries for a bridge.
+//! - `source`: gives ids to the deliveries for a bridge, and to due messages.
 //! - `target`: drops the publishes whose ids are known, and logs the ids of the others.
 //!
-//! A queue has this state only after a bridge has used it.
+//! A queue has this state only after one of them has used it.
 
 mod source;
 mod target;
@@ -36,9 +36,29 @@ struct Leading {
     spans: Spans,
     /// The ids of the entries that are proposed and not applied.
     proposed: BTreeSet<(Generation, Sequence)>,
-    floor: u64,
-    /// The next floor, and the log position that must be durable before.
-    next_floor: (u64, u64),
+    /// No lower sequence can be delivered again.
+    floor: DurableSequence,
+    /// Entries with lower sequences keep their ids across a crash.
+    stable: DurableSequence,
+}
+
+/// A sequence that follows its queue as the log becomes durable.
+#[derive(Debug, Default)]
+struct DurableSequence {
+    value: Sequence,
+    /// The next value, and the log position that must be durable before.
+    next: (Sequence, u64),
+}
+
+impl DurableSequence {
+    fn follow(&mut self, current: Sequence, log: &impl CommandLog) {
+        let unsynced = log.unsynced();
+        if unsynced.is_empty() {
+            (self.value, self.next) = (current, (current, 0));
+        } else if self.next.1 <= unsynced.start {
+            self.value = std::mem::replace(&mut self.next, (current, unsynced.end)).0;
+        }
+    }
 }
 
 impl Origins {

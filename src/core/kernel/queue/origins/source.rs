@@ -1,6 +1,6 @@
-//! Gives origin ids to the deliveries for a bridge.
+//! Gives origin ids to the deliveries for a bridge, and to the due messages of a delayed exchange.
 
-use super::{Change, Generation, OriginId};
+use super::{Change, DurableSequence, Generation, OriginId};
 use crate::command::CommandLog;
 use crate::ids::Sequence;
 use crate::queue::origins::Origins;
@@ -27,7 +27,9 @@ impl Origins {
         log: &mut impl CommandLog,
     ) {
         let lowest = state.lowest_sequence();
-        let spans = &mut self.lead(state, log).spans;
+        let leading = self.lead(state, log);
+        leading.stable = DurableSequence::default();
+        let spans = &mut leading.spans;
         match spans.last_mut() {
             Some((_, generation)) => _ = generation.get_or_insert(unused),
             None => spans.push((Sequence(0), Some(unused))),
@@ -40,17 +42,31 @@ impl Origins {
 
     /// Raises the floor over the entries whose removal has become durable.
     pub(crate) fn raise_floor(&mut self, state: &State, log: &impl CommandLog) {
-        let (lowest, unsynced) = (state.lowest_sequence(), log.unsynced());
-        if let Some(leading) =
-            self.0.get_or_insert_default().leading.as_mut().filter(|it| it.next_floor.1 <= unsynced.start)
-        {
-            leading.floor = std::mem::replace(&mut leading.next_floor, (lowest.0, unsynced.end)).0;
+        if let Some(leading) = &mut self.0.get_or_insert_default().leading {
+            leading.floor.follow(state.lowest_sequence(), log);
         }
+    }
+
+    /// Whether new entries get ids.
+    pub(crate) fn has_generation(&self) -> bool {
+        let leading = self.0.as_ref().and_then(|origins| origins.leading.as_ref());
+        leading.and_then(|it| it.spans.last()).is_some_and(|(_, generation)| generation.is_some())
+    }
+
+    /// The sequence below which the entries would have the same ids after a crash or a failover.
+    pub(crate) fn stable_below(&mut self, state: &State, log: &impl CommandLog) -> Sequence {
+        let has_generation = self.has_generation();
+        let origins = self.0.get_or_insert_default();
+        let Some(leading) = origins.leading.as_mut().filter(|it| has_generation && it.spans == origins.spans) else {
+            return Sequence(0);
+        };
+        leading.stable.follow(state.next, log);
+        leading.stable.value
     }
 
     pub(crate) fn origin_id(&self, sequence: Sequence) -> Option<OriginId> {
         let leading = self.0.as_ref()?.leading.as_ref()?;
         let generation = leading.spans.iter().rfind(|(first, _)| *first <= sequence)?.1?;
-        Some(OriginId { generation, sequence, floor: Sequence(leading.floor) })
+        Some(OriginId { generation, sequence, floor: leading.floor.value })
     }
 }

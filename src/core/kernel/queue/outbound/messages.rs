@@ -189,7 +189,7 @@ impl Queue {
                         alternate: Some(Arc::clone(self.delayed_exchange()?)),
                         expires: expiry_of(&message, reader, now),
                         is_kept: true,
-                        ..DeadLetter::new(cause, released(&message, reader))
+                        ..DeadLetter::new(cause, released(&message, reader, self.origins.origin_id(sequence)))
                     },
                     Cause::Move => return None,
                 };

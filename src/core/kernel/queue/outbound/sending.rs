@@ -93,7 +93,8 @@ impl Queue {
 
     /// Takes at most `most` letters of the lane that is due first, and asks the store for the next ones. Only one batch
     /// may be out at a time, so that letters do not overtake each other.
-    pub fn take_letters<L, W>(&mut self, most: usize, turn: &mut Turn<'_, L, W>) -> Option<LetterBatch> {
+    pub fn take_letters<L: CommandLog, W>(&mut self, most: usize, turn: &mut Turn<'_, L, W>) -> Option<LetterBatch> {
+        let sendable_below = self.sendable_below(turn.log);
         let list = self.outbound.list()?;
         let (lane, waiting) = list.next_lane().filter(|(_, it)| it.due <= turn.now)?;
         // One letter shows whether a lane in order can move.
@@ -112,7 +113,7 @@ impl Queue {
         while let [id, later @ ..] = rest
             && bytes < BATCH_BYTES
             && !(self.state.frozen && lane == Lane::Refused)
-            && let Ok(letter) = self.take_letter(lane, *id, turn)
+            && let Ok(letter) = self.take_letter((lane, *id), sendable_below, turn)
         {
             bytes += letter.as_ref().map_or(0, |it| Message::view(&it.message).body.len());
             letters.extend(letter);
@@ -134,11 +135,11 @@ impl Queue {
         (!letters.is_empty()).then_some(LetterBatch { lane, letters, awaited_places })
     }
 
-    /// Returns `None` for a letter that needs no attempt, and fails if the letter has to wait for memory or for the store.
+    /// Returns `None` for a letter that needs no attempt, and fails if the letter has to wait for memory, the store or the log.
     fn take_letter<L, W>(
         &mut self,
-        lane: Lane,
-        id: LetterId,
+        (lane, id): (Lane, LetterId),
+        sendable_below: Sequence,
         turn: &mut Turn<'_, L, W>,
     ) -> Result<Option<DeadLetter>, ()> {
         let letter = self.outbound.list().and_then(|list| list.letters.get(&id)).ok_or(())?;
@@ -160,7 +161,8 @@ impl Queue {
                 return Ok(None);
             }
             // A letter is a copy, also of a message that many queues share.
-            if contents.message(entry_index).is_none()
+            if sequence >= sendable_below
+ || contents.message(entry_index).is_none()
                 || !turn.effects.allowance.reserve(contents.at(entry_index).size)
             {
                 return Err(());
