@@ -7,7 +7,7 @@ use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::store::ReplicaVisitor;
 use crate::store::damage::RepairOutcome;
-use crate::store::{CatalogueItem, LiveState, Log, Maintenance, durable_items, outlives_restart};
+use crate::store::{CatalogueItem, LiveState, Log, Maintenance, Store, durable_items, outlives_restart};
 use crate::topology::VirtualHost;
 use fairlead_kernel::queue::Queue;
 use fairlead_kernel::{QueueId, Sequence, Time};
@@ -97,13 +97,21 @@ impl LiveState for Running<'_> {
         self.0.queues().keep_pace_with_disk();
     }
 
+    fn resume_reads(&self, store: &Store) {
+        self.0.queues().postponed_reads().resume(self.0.queues(), store);
+    }
+
     fn report_repair(&self, id: QueueId, first: Sequence, messages: u64, outcome: RepairOutcome) {
         let (cell, counters, sequence) = (self.0.queues().get(id), self.0.counters(), first.0);
         let (queue, vhost) = cell.as_ref().map_or(("", ""), |cell| (&*cell.name, &**cell.host.name()));
         match outcome {
-            RepairOutcome::FromMemory | RepairOutcome::FromReplica => {
+            RepairOutcome::FromMemory | RepairOutcome::FromReplica | RepairOutcome::FromJournal => {
                 counters.add(Counter::MessagesRepaired, messages);
-                let from = if outcome == RepairOutcome::FromMemory { "memory" } else { "another replica" };
+                let from = match outcome {
+RepairOutcome::FromMemory => "memory",
+RepairOutcome::FromJournal => "the journal",
+_ => "another replica",
+};
                 tracing::warn!(queue, vhost, sequence, messages, from, "damaged messages are repaired");
             }
             RepairOutcome::Lost => {

@@ -254,6 +254,7 @@ impl<'a, L: LiveState> Maintenance<'a, L> {
     /// A segment cannot be read. It stays.
     pub(crate) fn maintain_storage(&self, now: Time) -> Result<bool, ReadError> {
         let store = self.store;
+        self.state.resume_reads(store);
         if store.is_checkpoint_due() || store.are_old_pages_due(now) {
             return self.try_checkpoint();
         }

@@ -1,6 +1,7 @@
 //! The interface through which checkpoints, compaction and repairs reach the running broker.
 
 use crate::model::AdministeredState;
+use crate::store::Store;
 use crate::store::damage::RepairOutcome;
 use crate::store::group::{GroupLog, GroupState};
 use crate::store::queue_log::Log;
@@ -31,6 +32,9 @@ pub(crate) trait LiveState {
 
     /// Blocks while too much waits for the disk. No queue may be locked.
     fn keep_pace_with_disk(&self) {}
+
+    /// Repeats the reads whose repairs have ended. This blocks.
+    fn resume_reads(&self, _store: &Store) {}
 
     /// Tells operators what has become of damaged messages of a queue, from this sequence on.
     fn report_repair(&self, _queue: QueueId, _first: Sequence, _messages: u64, _outcome: RepairOutcome) {}

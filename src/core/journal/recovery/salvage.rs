@@ -1,5 +1,6 @@
 //! Finds what is left of a damaged directory: segments whose headers are gone, and the newest readable checkpoint.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::backend::{Backend, File, read_full};
@@ -112,12 +113,14 @@ fn newest_readable_root(chain: &Chain) -> Result<Root, Error> {
 }
 
 impl Journal {
-    /// Gives every readable record of the owners to `visit` in order, whether it is still needed or not. This blocks.
+    /// Gives every readable record of the owners to `visit` in order, whether it is still needed or not. Only the segments
+    /// that overlap `within` are read. This blocks.
     ///
     /// # Errors
     /// The disk fails.
-    pub fn visit_readable(&self, mut visit: impl FnMut(Stored<'_>)) -> Result<(), Error> {
-        let segments = Vec::from_iter(self.shared.table.read().iter().cloned());
+    pub fn visit_readable(&self, within: Range<u64>, mut visit: impl FnMut(Stored<'_>)) -> Result<(), Error> {
+        let mut segments = Vec::from_iter(self.shared.table.read().iter().cloned());
+        segments.retain(|it| it.first < within.end && within.start < it.first + it.size);
         for (mut reader, segment) in segments.iter().filter_map(|it| Some((it.reader()?, it))) {
             let (from, until) = (segment.first + SEGMENT_HEADER, Until::End(segment.end));
             walk_past_damage(&mut reader, from, None, until, |met| {

@@ -8,7 +8,7 @@
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-use crate::ids::SegmentId;
+use crate::ids::{Position, SegmentId};
 use crate::journal::Journal;
 use crate::segments::State;
 
@@ -86,6 +86,12 @@ impl Journal {
     #[must_use]
     pub fn live_bytes_of(&self, segment: SegmentId) -> u64 {
         self.shared.table.read().by_id(segment).map_or(0, |segment| segment.counts.live_bytes())
+    }
+
+    /// The positions of the segment that has this one. `None` if it was recycled.
+    #[must_use]
+    pub fn range_around(&self, position: Position) -> Option<Range<u64>> {
+        self.shared.table.read().find(position.0).map(|segment| segment.first..segment.first + segment.size)
     }
 
     /// The positions that a segment has room for. `None` if it was recycled.

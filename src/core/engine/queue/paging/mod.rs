@@ -1,8 +1,8 @@
 //! Loads messages that are only in the journal back into their queues.
 //!
 //! A queue step requests its next messages, and the requests are queued here. A blocking thread reads the
-//! messages and passes them to the queue, which delivers them. A replicated queue waits for the repair of a damaged
-//! record. Other unreadable messages are lost, and the loss is logged.
+//! messages and passes them to the queue, which delivers them. A read waits if a damaged record can be
+//! repaired. Other unreadable messages are lost, and the loss is logged.
 
 pub(super) mod postponed;
 

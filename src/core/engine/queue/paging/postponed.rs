@@ -1,6 +1,7 @@
-//! The reads of replicated queues that wait for the repair of a damaged record.
+//! The reads that wait for the repair of a damaged record.
 
 use super::ReadRequest;
+use crate::model::group_of;
 use crate::queue::Queues;
 use crate::queue::cell::QueueCell;
 use crate::store::damage::listing::has_page;
@@ -35,17 +36,17 @@ type Key = (QueueId, Obstacle, Option<Slot>);
 pub(crate) struct PostponedReads(Mutex<BTreeMap<Key, (Arc<QueueCell>, Read)>>);
 
 impl Obstacle {
-    /// Whether the record is damaged, and another replica can supply it. This blocks.
+    /// Whether the record is damaged, and another replica or a search of the journal can supply it. This blocks.
     pub(in crate::queue) fn awaits_repair(self, store: &Store, cell: &QueueCell) -> bool {
         let is_led = cell.with_log(|_, log| log.open_entry().is_some());
-        is_led
-            && match self {
-                Obstacle::Message(position) => store.condition_of(position) == Condition::Damaged,
-                Obstacle::Page(position) => {
-                    cell.with_log(|queue, _| has_page(queue, position))
-                        && store.read_page(position).is_err_and(|error| error.is_damage())
-                }
+        match self {
+            Obstacle::Message(position) => is_led && store.condition_of(position) == Condition::Damaged,
+            Obstacle::Page(position) => {
+                (is_led || (group_of(cell.id()).is_none() && !store.repairs().is_page_lost(position)))
+                    && cell.with_log(|queue, _| has_page(queue, position))
+                    && store.read_page(position).is_err_and(|error| error.is_damage())
             }
+        }
     }
 }
 

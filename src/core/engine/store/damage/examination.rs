@@ -59,16 +59,10 @@ impl<L: LiveState> Examiner<'_, L> {
         let mut page = match self.store.read_page(position) {
             Ok(page) => page,
             Err(ReadError::NotFound(_)) => return true,
-            Err(error) => {
-                // Only `fairlead journal salvage` can find the messages of a local queue without their page.
-                if error.is_damage() && group_of(queue.0).is_some() {
-                    self.store.repairs.want(Wanted {
-                        queue: queue.0,
-                        position,
-                        sequence: None,
-                        since: self.now,
-                    });
-                }
+            Err(error) if !error.is_damage() => return false,
+            Err(_) if group_of(queue.0).is_none() => return self.rebuild_page(queue, position).is_some(),
+            Err(_) => {
+                self.store.repairs.want(Wanted { queue: queue.0, position, sequence: None, since: self.now });
                 return false;
             }
         };

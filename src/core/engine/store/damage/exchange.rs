@@ -5,6 +5,7 @@
 
 use super::append_message;
 use super::listing::{Index, Listing, Ranges, find_page};
+use crate::model::group_of;
 use crate::store::group::{put_with_length, take_message};
 use crate::store::live_state::LiveState;
 use crate::store::records::entries::{decode_page, encode_page};
@@ -47,12 +48,15 @@ pub(crate) enum Supplied<'a> {
     Lost,
 }
 
-/// Uses a queue of one of this node's replicas.
+/// Uses a local queue, or a queue of one of this node's replicas.
 fn with_queue<R>(
     state: &impl LiveState,
     id: QueueId,
     work: impl FnOnce(&mut Queue, &mut Log) -> R,
 ) -> Option<R> {
+    if group_of(id).is_none() {
+        return state.queues().iter().find(|(it, _)| *it == id).map(|(_, cell)| state.with_log(cell, work));
+    }
     let (mut work, mut result) = (Some(work), None);
     state.visit_replicas(&mut |_, _, queues| {
         if let Some((cell, work)) = queues.get(&id).and_then(|cell| Some((cell, work.take()?))) {
@@ -128,7 +132,7 @@ pub(crate) fn decode(mut data: &[u8]) -> Option<Vec<(SavedEntry, Option<Supplied
     entries.map(with_message).collect()
 }
 
-/// A damaged page of this node's replica.
+/// A damaged page of a local queue, or of this node's replica.
 pub(crate) struct DamagedPage {
     queue: QueueId,
     pub(crate) page: StoredPage,

@@ -8,14 +8,18 @@
 //! - `examination`: finds the unreadable records of a damaged segment
 //! - `listing`: finds entries by their sequences
 //! - `exchange`: what replicas give each other, and the repair of pages
+//! - `local_page`: rebuilds a page that no replica has
+//! - `search`: finds messages without their entries
 //! - `stand_ins`: entries for a damaged page that a command needs at once
 //! - `salvage`: what is left of a journal that cannot be opened
 
 pub(super) mod examination;
 pub(crate) mod exchange;
 pub(crate) mod listing;
+mod local_page;
 pub(crate) mod salvage;
 pub(super) mod schedule;
+pub(crate) mod search;
 pub(super) mod stand_ins;
 
 use super::records::message::{StoredMessage, lost_message};
@@ -25,7 +29,7 @@ use fairlead_journal::{Part, StreamId};
 use fairlead_kernel::{QueueId, Sequence, Time};
 use parking_lot::Mutex;
 use rpds::HashTrieMapSync;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -34,6 +38,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub(crate) enum RepairOutcome {
     FromMemory,
     FromReplica,
+    /// Only its entry was damaged.
+    FromJournal,
     /// No copy can be read.
     Lost,
     /// The same, but another node has found that out and counted it.
@@ -71,6 +77,8 @@ pub(crate) struct Repairs {
     records: Mutex<Vec<(u64, u64)>>,
     /// By position. Rank: leaf.
     wanted: Mutex<BTreeMap<u64, Wanted>>,
+    /// The positions of local queues' pages of which no message can be found. Rank: leaf.
+    lost_pages: Mutex<BTreeSet<u64>>,
     /// Whether a wanted record was dealt with since the last look at the damaged segments.
     has_progressed: AtomicBool,
     damage_found: AtomicU64,
@@ -97,6 +105,11 @@ impl Repairs {
 
     pub(crate) fn has_wanted(&self) -> bool {
         !self.wanted.lock().is_empty()
+    }
+
+    /// Whether the damaged page at this position cannot be rebuilt.
+    pub(crate) fn is_page_lost(&self, position: u64) -> bool {
+        self.lost_pages.lock().contains(&position)
     }
 
     /// Notes that the record at this position is repaired, lost or no longer needed.
@@ -135,6 +148,7 @@ impl Repairs {
         drop(records);
         if damaged.is_empty() {
             self.wanted.lock().clear();
+            self.lost_pages.lock().clear();
         }
     }
 }

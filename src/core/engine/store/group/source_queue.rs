@@ -3,7 +3,8 @@
 use super::capture::QueueCapture;
 use crate::model::group_of;
 use crate::store::damage::listing::Index;
-use crate::store::damage::salvage::{FoundMessages, SkippedRecords};
+use crate::store::damage::salvage::SkippedRecords;
+use crate::store::damage::search::FoundMessages;
 use crate::store::{Log, Store};
 use fairlead_journal::ReadError;
 use fairlead_kernel::queue::{Backlog, Queue, SavedEntry};

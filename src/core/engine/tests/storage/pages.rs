@@ -5,6 +5,9 @@ use crate::runtime::counters::Counter;
 use fairlead_journal::format::{RECORD_HEADER, decode_record, space};
 use std::io::IoSlice;
 
+/// The kind of a page's record.
+const PAGE: u8 = 11;
+
 #[test]
 fn a_queue_in_pages_is_drained_across_crashes_without_loss_or_doubles() {
     let mut disk = Disk::new(5, 1 << 30);
@@ -228,7 +231,6 @@ fn a_page_that_cannot_be_understood_is_lost_and_counted_and_what_is_behind_it_co
     let mut opened = open(&disk);
     let mut client = Client::new(&opened.broker);
     let bodies = filled(&mut opened, &mut client, 100);
-    const PAGE: u8 = 11;
     // The first messages may have been read already.
     let mut pages = 0;
     let is_third_page = |kind, _: &[u8]| {
@@ -241,6 +243,46 @@ fn a_page_that_cannot_be_understood_is_lost_and_counted_and_what_is_behind_it_co
     assert!((1..100).contains(&lost), "{lost} messages");
     assert_eq!(left.len() as u64, 100 - lost);
     assert_eq!((&left[0], left.last()), (&bodies[0], bodies.last()));
+}
+
+/// Makes the checksum of the third page fail.
+fn damage_a_page(disk: &Disk) {
+    let (name, mut at, mut pages) = ("0000000000000000.segment", 64, 0);
+    let file = disk.open(name).unwrap();
+    let mut bytes = vec![0; file.length().unwrap() as usize];
+    file.read_at(&mut bytes, 0).unwrap();
+    loop {
+        let (header, payload) = decode_record(&bytes[at..], at as u64).unwrap();
+        pages += u32::from(header.kind == PAGE);
+        if pages == 3 {
+            return disk.flip(name, (at + RECORD_HEADER + 1) as u64, 0);
+        }
+        at += space(payload.len()) as usize;
+    }
+}
+
+#[test]
+fn a_damaged_page_is_rebuilt_while_its_consumer_waits() {
+    for crashes in [false, true] {
+        let mut disk = Disk::new(9, 1 << 30);
+        let mut opened = open(&disk);
+        let mut client = Client::new(&opened.broker);
+        let bodies = filled(&mut opened, &mut client, 100);
+        damage_a_page(&disk);
+        let mut received = drain(&mut opened, "q");
+        assert!(received.len() < 100);
+        while opened.broker.maintain_storage(client.now).unwrap() {
+            sync(&mut opened);
+        }
+        let counts = [Counter::MessagesUnreadable, Counter::MessagesRepaired].map(|it| opened.broker.counters().get(it));
+        assert!(counts[0] == 0 && counts[1] > 0, "{counts:?}");
+        if crashes {
+            disk = disk.crash(1);
+            opened = open(&disk);
+        }
+        received.extend(drain(&mut opened, "q"));
+        assert_eq!(received, bodies);
+    }
 }
 
 #[test]

@@ -125,7 +125,8 @@ impl StoredPage {
     }
 
     /// Whether any of the messages may have been delivered before.
-    pub(crate) fn has_redelivered(&self) -> bool {
+    #[must_use]
+    pub fn has_redelivered(&self) -> bool {
         self.current_hash() & REDELIVERED_COUNT != 0
     }
 
