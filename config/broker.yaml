@@ -260,8 +260,8 @@ journal:
   # new one. Extra unused segments, for example after a long backlog is consumed, are deleted after 30 s, or
   # immediately if disk space is low. `auto` is 4, or fewer if 4 segments would exceed 1/16 of the disk.
   spare_segments: auto
-  # The disk space to keep free; up to 1 TiB. The broker does not create a segment that would use this space. `auto` is
-  # 1/32 of the disk and at least two segments, but never more than 256 MiB or stop_publishers_below.
+  # The disk space to keep free; up to 1 TiB. Only records that free space or were already accepted may use it.
+  # `auto` is 1/32 of the disk and at least two segments, but never more than 256 MiB or stop_publishers_below.
   keep_free: auto
   # The free disk space below which publishers are blocked (connection.blocked, "low on disk"); consumers continue.
   # Publishers resume when free space is 1/16 above this threshold. It must be at least keep_free, and at most 16 TiB.

@@ -29,8 +29,8 @@ pub struct Options {
     /// How long further unused files are kept. A backlog that was emptied may soon come again, and a new file
     /// has to be written twice.
     pub spare_for: Duration,
-    /// Bytes that stay free on the disk when the keeper prepares a segment. This is the writer's reserve:
-    /// without another segment, nothing can be written that frees space.
+    /// With fewer free bytes, the space is [`crate::Space::Full`]. This is the writer's reserve: without another
+    /// segment, nothing can be written that frees space.
     pub keep_free: u64,
     /// With fewer free bytes, the space is [`crate::Space::Low`]. It is enough again when a sixteenth more is
     /// free.

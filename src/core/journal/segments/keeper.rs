@@ -25,6 +25,9 @@ const ZEROS: usize = 1 << 20;
 const SYNC_EVERY: u64 = 16 << 20;
 /// How often the free space is checked if nothing else happens.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The next segment is prepared even in the reserve, because another process cannot take the space of an existing file.
+/// One part in this many of the reserve stays free, for the other files of the broker.
+const LEFT_TO_OTHERS: u64 = 4;
 
 /// A file that nothing needs.
 struct Spare {
@@ -207,17 +210,18 @@ impl Keeper {
         let prepared = if file_pool.has(sequence, size) {
             Ok(())
         } else {
-            file_pool.prepare(&*shared.backend, shared.options.keep_free, sequence, size)
+            file_pool.prepare(&*shared.backend, shared.options.keep_free / LEFT_TO_OTHERS, sequence, size)
         };
         shared.spare_files.store(file_pool.files() as u64, Ordering::Relaxed);
         // The pool stays locked, so that the writer creates no file between these two readings.
         let free =
             shared.backend.free_bytes().map_err(Error::io("reading the disk space of", "the directory"))?;
         Room::measure(shared, file_pool.allocated(&shared.table.read(), size), free);
+        let is_in_reserve = free.saturating_add(file_pool.spares.len() as u64 * size) < shared.options.keep_free;
         drop(file_pool);
         shared.free_bytes.store(free, Ordering::Relaxed);
         let space = match prepared {
-            Ok(()) if shared.blocked.load(Ordering::Acquire) => Space::Full,
+            Ok(()) if is_in_reserve || shared.blocked.load(Ordering::Acquire) => Space::Full,
             Ok(()) => by_free_bytes(free, shared.low_mark(), shared.space()),
             Err(Error::Io { source, .. }) if is_full(&source) => Space::Full,
             Err(error) => return Err(error),

@@ -236,6 +236,33 @@ fn the_reserve_is_for_what_makes_room_and_consumers_end_the_alarm() {
     assert!(disk.used() < 1 << 20, "{} bytes are used", disk.used());
 }
 
+#[test]
+fn consumers_end_the_alarm_after_something_else_has_taken_the_reserve() {
+    let disk = Disk::new(1, 2 << 20);
+    let mut opened = open(&disk, Options { keep_free: 1 << 20, ..options() });
+    let (mut client, mut published) = (opened.client(), 0);
+    while opened.broker.blocked().is_none() {
+        publish_persistent(&mut client, published, 20);
+        published += 20;
+        assert_eq!(opened.write(), Step::Idle);
+        opened.look();
+    }
+    disk.set_capacity(disk.used());
+    client.consume("q", acknowledging(None));
+    let deliveries = receive_all(&opened, &mut client);
+    assert_eq!(deliveries.len() as u64, published);
+    // Each batch of the journal has a header, so single settlements need more than the rest of a segment.
+    for delivery in deliveries.chunks(1) {
+        client.settle(Outcome::Accepted, delivery);
+        assert_eq!(opened.write(), Step::Idle);
+    }
+    assert!(opened.broker.checkpoint().unwrap());
+    assert_eq!(opened.write(), Step::Idle);
+    opened.look();
+    opened.look();
+    assert!(disk.unused() > 0);
+}
+
 #[derive(Default)]
 struct Woken(std::sync::atomic::AtomicBool);
 
