@@ -157,7 +157,7 @@ impl Adapter for Connection {
         max: usize,
     ) -> usize {
         let (mut rest, version) = (bytes, self.state.replies.version);
-        for _ in 0..if self.reader.is_collecting() || self.is_stalled { 0 } else { max } {
+        for _ in 0..if self.reader.is_collecting() || self.stall.is_some() { 0 } else { max } {
             let Ok(Some(header)) = Header::read(rest, version) else { break };
             let body = rest
                 .get(header.start..header.end)
@@ -218,7 +218,7 @@ impl Adapter for Connection {
             Some(Event::Blocked { .. }) => self.is_blocked = true,
             Some(Event::Unblocked) => {
                 self.is_blocked = false;
-                self.stall(false);
+                self.end_stall();
                 self.timers.received(now);
             }
             Some(Event::Close { reason }) => self.handle_close(&reason),
@@ -232,12 +232,17 @@ impl Adapter for Connection {
     }
 
     fn block_publisher(&mut self, _reason: &str) {
-        self.stall(true);
+        self.begin_stall();
     }
 
     fn handle_timeout(&mut self, now: Time, _bounds: &dyn SettlementBounds) {
         self.set_now(now);
         self.state.wake.take_if(|wake| *wake <= now);
+        if let Some(stall) = self.stall.as_mut().filter(|it| it.poll_timeout().is_some()) {
+            stall.handle_timeout(now);
+            // The client was not read meanwhile.
+            self.timers.heard(now);
+        }
         if self.timers.has_timed_out(self.wants_input()) {
             let cause = match self.phase {
                 Phase::Closed | Phase::Finishing => {
@@ -317,6 +322,7 @@ impl Adapter for Connection {
             takeover,
             next_work,
             self.state.wake,
+            self.stall.and_then(|stall| stall.poll_timeout()),
             self.timers.next(self.wants_input()),
         ]
         .into_iter()
@@ -388,7 +394,7 @@ impl Adapter for Connection {
         ConnectionSummary {
             user: user.clone().unwrap_or_default(),
             vhost: vhost.clone(),
-            state: if self.is_stalled { "blocked" } else { "running" },
+            state: if self.stall.is_some() { "blocked" } else { "running" },
             heartbeat: self.keep_alive,
             client_properties: vec![("client_id".to_owned(), Value::Text(client_id.to_string()))],
             sessions: vec![session],

@@ -3,17 +3,20 @@
 //! - `reader`: splits the input into packets.
 //! - `publishing`: translates PUBLISH for the engine.
 //! - `packets`: executes each packet.
+//! - `stall`: what is still read during an alarm.
 //! - `adapter`: the interface to the driver, with events, deliveries and timeouts.
 
 mod adapter;
 mod packets;
 mod publishing;
 mod reader;
+mod stall;
 #[cfg(test)]
 mod tests;
 
 use crate::Fault;
 use crate::codec::control::Control;
+use crate::fault::reason;
 use crate::owner::Link;
 use crate::procedures::finish::{self, Ending};
 use crate::procedures::{Engine, ledger, publish, retained, subscribe};
@@ -23,11 +26,9 @@ use fairlead_amqp_0_9_1::translate::names::Names;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::Transport;
 use fairlead_kernel::{ConnectionId, Time};
+use stall::Stall;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The bytes that a subscriber may publish after an alarm has stopped it, including an overhead for each packet.
-const ALARM_ALLOWANCE: usize = 8 << 10;
 
 /// The most publishes with QoS 2 that a client with MQTT 5 may leave unreleased.
 pub(crate) const RECEIVE_MAXIMUM: u16 = 1024;
@@ -105,11 +106,10 @@ pub struct Connection {
     ending: Option<Ending>,
     takeover: Option<Takeover>,
     error: Option<String>,
-    /// Whether an alarm blocks publishers, and whether it has stopped this connection.
+    /// Whether an alarm blocks publishers.
     is_blocked: bool,
-    is_stalled: bool,
-    /// What a stalled connection may still publish, so that the acknowledgements behind its publishes are read.
-    alarm_allowance: usize,
+    /// `None` unless that alarm has stopped this connection.
+    stall: Option<Stall>,
     /// The output up to the packet that has closed the connection. Nothing may follow that packet.
     last_output: Option<Box<Output>>,
     /// Whether the driver has stopped using the socket.
@@ -138,8 +138,7 @@ impl Connection {
             takeover: None,
             error: None,
             is_blocked: false,
-            is_stalled: false,
-            alarm_allowance: 0,
+            stall: None,
             last_output: None,
             is_detached: false,
         }
@@ -267,18 +266,23 @@ impl Connection {
     fn set_keep_alive(&mut self) {
         let interval = Duration::from_secs(self.keep_alive.into());
         self.timers
-            .set_heartbeats(interval * 3 / 4, if self.is_stalled { interval / 2 } else { Duration::ZERO });
+            .set_heartbeats(interval * 3 / 4, if self.stall.is_some() { interval / 2 } else { Duration::ZERO });
     }
 
-    /// Whether an alarm keeps the client from being read. It has only one connection for publishes and
-    /// acknowledgements, and the latter are what ends the alarm.
     fn is_held_by_alarm(&self) -> bool {
-        self.is_stalled && (self.alarm_allowance == 0 || self.state.outbound.in_flight() == 0)
+        self.stall.is_some_and(|stall| stall.holds_input(self.state.outbound.in_flight() > 0))
     }
 
-    fn stall(&mut self, is_stalled: bool) {
-        if !std::mem::replace(&mut self.is_stalled, is_stalled) {
-            self.alarm_allowance = ALARM_ALLOWANCE;
+    fn begin_stall(&mut self) {
+        self.stall.get_or_insert(Stall::new(self.state.expiry > 0, self.state.now));
+        self.timers.sent();
+        self.set_keep_alive();
+    }
+
+    fn end_stall(&mut self) {
+        if self.stall.take().is_some_and(|stall| stall.has_skipped()) {
+            let text = "publishes were not stored during an alarm; connect again to repeat them";
+            return self.fail(Fault::new(reason::SERVER_BUSY, text));
         }
         self.timers.sent();
         self.set_keep_alive();

@@ -15,8 +15,6 @@ use std::time::Duration;
 
 /// The longest client id in bytes. The names of its queues must not exceed 255.
 const MAX_CLIENT_ID: usize = 200;
-/// The bytes that a message takes in a queue besides its packet.
-const PUBLISH_OVERHEAD: usize = 256;
 /// The time for a CONNECT that has arrived, which may have to wait for a takeover or a failover.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -63,11 +61,14 @@ impl Connection {
     ) -> Result<(), Fault> {
         let context =
             Context { settings: &self.settings, connection: self.peer.connection, state: &mut self.state };
-        self.publisher.publish(packet, payload, context, batch)?;
-        if self.is_stalled {
-            self.alarm_allowance = self.alarm_allowance.saturating_sub(length + PUBLISH_OVERHEAD);
+        let is_skipped = self.stall.as_mut().is_some_and(|stall| stall.skips(packet.qos));
+        self.publisher.publish(packet, (!is_skipped).then_some(payload), context, batch)?;
+        if let Some(stall) = &mut self.stall {
+            if !is_skipped {
+stall.count_publish(length);
+}
         } else if self.is_blocked {
-            self.stall(true);
+            self.begin_stall();
         }
         Ok(())
     }

@@ -129,11 +129,12 @@ impl Publisher {
         Ok(topic)
     }
 
-    /// Passes a packet on, or prepares its refusal. An error closes the connection.
+    /// Passes a packet on, or prepares its refusal. Without a payload, it only sets its topic alias. An error closes the
+    /// connection.
     pub(super) fn publish<'a>(
         &mut self,
         packet: &Incoming<'_>,
-        payload: Payload<'a, '_>,
+        payload: Option<Payload<'a, '_>>,
         context: Context<'_>,
         batch: &mut Batch<'a>,
     ) -> Result<(), Fault> {
@@ -146,6 +147,7 @@ impl Publisher {
         })?;
         let topic = self.resolve(primitives::text(packet.topic)?, alias)?;
         batch.last = None;
+        let Some(payload) = payload else { return Ok(()) };
         if packet.qos == 2 && !state.inbound.unreleased.insert(packet.id) {
             expect_answer(state, packet, true, None);
             return Ok(());

@@ -227,3 +227,22 @@ def test_an_alarm_stops_publishers_and_keeps_their_connections_alive(start, conn
     node.api.delete("queues/%2F/large")
     assert publisher.expect(PUBACK, id=2).reason == 0
     assert subscriber.payloads() == [b"first", b"second"]
+
+
+def test_a_stored_session_ends_an_alarm_from_behind_its_own_publishes(start, connect):
+    node = start(memory={"stop_publishers_above": "2 MiB", "spill_transient": False})
+    watcher, channel = connect.subscriber("report/#", to=node), node.channel(confirms=False)
+    device = connect("device", to=node, stored=True)
+    device.subscribe("command")
+    connect(to=node).publish("command", "first")
+    channel.queue_declare("large")
+    channel.basic_publish("", "large", bytes(3 << 20))
+    until(lambda: node.api.request("GET", "health/checks/alarms")[1].get("alarms"), "the alarm")
+    command = device.expect(PUBLISH)
+    reports = [device.encode.publish(f"report/{id}", bytes(9000), id=id) for id in (1, 2, 3, 4)]
+    device.send(*reports, device.encode.ack(PUBACK, command.id))
+    until(lambda: node.queue(queue_of("device"))["messages"] == 0, "the acknowledgement has been read")
+    node.api.delete("queues/%2F/large")
+    assert device.ending() == 0x89
+    connect("device", to=node, stored=True).send(*reports[2:])
+    assert [watcher.receive().topic for _ in reports] == [f"report/{id}" for id in (1, 2, 3, 4)]
