@@ -215,8 +215,8 @@ limits:
   # 0 to 10000000. [reload]
   distributed_transactions: 10000
   # The maximum total size of the messages and acknowledgements that a virtual host's branches hold in memory;
-  # 1 KiB to 64 GiB. Recovery reads prepared branches back into memory. In a cluster, prepared branches count only
-  # towards the alarms and the virtual host's max-bytes. [reload]
+  # 1 KiB to 64 GiB. Recovery reads prepared branches back into memory. In a cluster, the limit applies to the open
+  # branches of each node, and again to the prepared branches of all nodes. [reload]
   distributed_transaction_bytes: 256 MiB
   # The maximum amount of data that the broker buffers for an unauthenticated connection; 4 KiB to 1 MiB. [reload]
   pre_authentication_bytes: 8 KiB

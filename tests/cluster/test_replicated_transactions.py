@@ -243,6 +243,22 @@ def test_an_open_branch_gives_its_deliveries_back_when_its_node_is_lost(members,
 
 
 @pytest.mark.extended
+def test_the_prepared_branches_of_all_nodes_share_their_limit(members, qpid):
+    nodes = members.planned(3)
+    for node in nodes:
+        node.settings["limits"] = {"distributed_transaction_bytes": "100 KiB"}
+    together(*start(*nodes))
+    queue, clients = declare_with_bodies(nodes[0], "q"), [qpid(node) for node in nodes]
+
+    def prepare(client, name):
+        client.start(name, name), client.put(name, queue, "x" * 40_000), client.end(name, name)
+        return client.prepare(name, name)
+
+    assert [prepare(client, name) for client, name in zip(clients, "abc", strict=True)] == [OK, OK, {"error": 506}]
+    assert clients[0].commit("a", "a") == OK
+    assert prepare(clients[2], "d") == OK
+
+
 def test_a_prepared_branch_counts_towards_the_byte_limit_on_every_node(members, qpid):
     nodes = members.started(3)
     nodes[0].api.put("vhost-limits/%2F/max-bytes", value=1000)

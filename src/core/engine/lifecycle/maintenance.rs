@@ -108,10 +108,10 @@ impl LiveState for Running<'_> {
             RepairOutcome::FromMemory | RepairOutcome::FromReplica | RepairOutcome::FromJournal => {
                 counters.add(Counter::MessagesRepaired, messages);
                 let from = match outcome {
-RepairOutcome::FromMemory => "memory",
-RepairOutcome::FromJournal => "the journal",
-_ => "another replica",
-};
+                    RepairOutcome::FromMemory => "memory",
+                    RepairOutcome::FromJournal => "the journal",
+                    _ => "another replica",
+                };
                 tracing::warn!(queue, vhost, sequence, messages, from, "damaged messages are repaired");
             }
             RepairOutcome::Lost => {

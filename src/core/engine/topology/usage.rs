@@ -12,6 +12,9 @@ const SUM_LIFETIME_PER_QUEUE: u64 = 20_000;
 /// How long a refused publish is remembered. Consumers can keep a full virtual host just below its limit, where samples of
 /// its bytes would show nothing.
 const REFUSAL_LIFETIME: u64 = 10 * SECOND;
+/// Counting a cluster's prepared branches takes a call to each group, so a node first uses one of this many parts of what
+/// was left at the last count.
+const UNCOUNTED_PARTS: u64 = 8;
 
 /// The combined usage of the connections of a user or a virtual host.
 #[derive(Debug, Default)]
@@ -97,6 +100,9 @@ impl Usage {
 pub(crate) struct BranchUsage {
     count: AtomicU64,
     bytes: AtomicU64,
+    /// In a cluster: the bytes of all prepared branches at their last count, and of those that this node has added since.
+    counted_bytes: AtomicU64,
+    uncounted_bytes: AtomicU64,
 }
 
 impl BranchUsage {
@@ -119,5 +125,16 @@ impl BranchUsage {
 
     pub(crate) fn remove_bytes(&self, bytes: u64) {
         self.bytes.fetch_sub(bytes, Relaxed);
+    }
+
+    /// Notes a branch that this node prepares. Returns whether the cluster's branches have to be counted first.
+    pub(crate) fn add_uncounted(&self, bytes: u64, limit: u64) -> bool {
+        let left = limit.saturating_sub(self.counted_bytes.load(Relaxed));
+        self.uncounted_bytes.fetch_add(bytes, Relaxed) + bytes > left / UNCOUNTED_PARTS
+    }
+
+    pub(crate) fn set_counted(&self, bytes: u64) {
+        self.counted_bytes.store(bytes, Relaxed);
+        self.uncounted_bytes.store(0, Relaxed);
     }
 }

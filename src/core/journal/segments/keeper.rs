@@ -217,7 +217,8 @@ impl Keeper {
         let free =
             shared.backend.free_bytes().map_err(Error::io("reading the disk space of", "the directory"))?;
         Room::measure(shared, file_pool.allocated(&shared.table.read(), size), free);
-        let is_in_reserve = free.saturating_add(file_pool.spares.len() as u64 * size) < shared.options.keep_free;
+        let is_in_reserve =
+            free.saturating_add(file_pool.spares.len() as u64 * size) < shared.options.keep_free;
         drop(file_pool);
         shared.free_bytes.store(free, Ordering::Relaxed);
         let space = match prepared {

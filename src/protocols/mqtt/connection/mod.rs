@@ -265,8 +265,10 @@ impl Connection {
     /// The client may be silent for one and a half intervals. While it is not read, it gets PINGRESP without asking.
     fn set_keep_alive(&mut self) {
         let interval = Duration::from_secs(self.keep_alive.into());
-        self.timers
-            .set_heartbeats(interval * 3 / 4, if self.stall.is_some() { interval / 2 } else { Duration::ZERO });
+        self.timers.set_heartbeats(
+            interval * 3 / 4,
+            if self.stall.is_some() { interval / 2 } else { Duration::ZERO },
+        );
     }
 
     fn is_held_by_alarm(&self) -> bool {

@@ -65,8 +65,8 @@ impl Connection {
         self.publisher.publish(packet, (!is_skipped).then_some(payload), context, batch)?;
         if let Some(stall) = &mut self.stall {
             if !is_skipped {
-stall.count_publish(length);
-}
+                stall.count_publish(length);
+            }
         } else if self.is_blocked {
             self.begin_stall();
         }

@@ -31,7 +31,8 @@ pub(super) struct Stall {
 impl Stall {
     /// Only the client of a stored session repeats its unanswered publishes.
     pub(super) fn new(has_stored_session: bool, now: Time) -> Stall {
-        let skipping = if has_stored_session { Skipping::From(now.after(SKIP_AFTER)) } else { Skipping::Never };
+        let skipping =
+            if has_stored_session { Skipping::From(now.after(SKIP_AFTER)) } else { Skipping::Never };
         Stall { allowance: ALLOWANCE, skipping }
     }
 

@@ -81,9 +81,8 @@ pub struct Losses {
 fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> Result<(), &'static str> {
     let (Reasons { model, state, .. }, deliveries) = (&chain[0], &entry.deliveries);
     // A crash or a failover can repeat the step from one queue to another, and each result is a new message.
-    let has_moved = deliveries.iter().any(|it| it.queue != entry.queue)
-        || state.retries > 0
-        || message.is_retained;
+    let has_moved =
+        deliveries.iter().any(|it| it.queue != entry.queue) || state.retries > 0 || message.is_retained;
     // A queue delivers before its disk has the message, and an MQTT client repeats what was not confirmed. Only a
     // subscriber with QoS 2 is spared that duplicate.
     let is_repeated = model.connections[message.connection].profile.publishing == Publishing::ExactlyOnce

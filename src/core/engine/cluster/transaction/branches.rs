@@ -14,6 +14,7 @@ use crate::transaction::{Asker, BRANCH_TIMEOUT};
 use fairlead_cluster_api::replication::GroupId;
 use fairlead_kernel::Refusal;
 use fairlead_kernel::branch::{BranchFault, BranchStep, Standing, Xid};
+use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::Reply;
 use std::sync::Arc;
 
@@ -28,6 +29,22 @@ pub(crate) fn decider_of(cluster: &Cluster, xid: &Xid) -> GroupId {
         (crc32c::crc32c_append(crc32c::crc32c(&xid.global), &xid.branch) % u32::from(first_groups(cluster)))
             as u8,
     )
+}
+
+/// Refuses a branch with which the prepared branches of its virtual host would exceed their limit on bytes.
+pub(super) async fn admit(node: &Node, branch: &BranchRecord) -> Result<(), Refusal> {
+    let limit = {
+        let settings = node.services.settings();
+        settings.branch_bytes.min(settings.transaction_memory)
+    };
+    let host = node.services.hosts().host(&branch.host);
+    let Some(host) = host.filter(|host| host.branches().add_uncounted(branch.bytes, limit)) else {
+        return Ok(());
+    };
+    let others = prepared_branches(&node.cluster, Some(&branch.host)).await?;
+    let bytes = others.iter().map(|it| it.bytes).sum::<u64>() + branch.bytes;
+    host.branches().set_counted(bytes);
+    if bytes > limit { Err(Refusal::TooMany { bound: Bound::BranchBytes, limit }) } else { Ok(()) }
 }
 
 /// Gives a prepared branch its verdict. Without one, this only checks that the asker may use the branch.

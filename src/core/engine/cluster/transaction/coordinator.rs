@@ -132,6 +132,9 @@ impl Transaction {
             for part in std::mem::take(&mut self.parts) {
                 prepared = prepared.and(part.await.map(drop));
             }
+            if let (Ok(()), Some(branch)) = (&prepared, &branch) {
+                prepared = super::branches::admit(&node, branch).await;
+            }
             match prepared {
                 Err(NO_ANSWER) if is_one_entry => Err(Failure::Unknown),
                 result if is_one_entry => result.map_err(Failure::RolledBack),

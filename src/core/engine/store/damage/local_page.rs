@@ -58,7 +58,12 @@ impl<L: LiveState> Examiner<'_, L> {
     }
 
     /// The entries that the page can have had according to the records before `end`, in the order of their sequences.
-    fn find_entries(&self, (id, cell): &(QueueId, L::Queue), damaged: &DamagedPage, end: u64) -> Option<Vec<SavedEntry>> {
+    fn find_entries(
+        &self,
+        (id, cell): &(QueueId, L::Queue),
+        damaged: &DamagedPage,
+        end: u64,
+    ) -> Option<Vec<SavedEntry>> {
         let (store, page) = (self.store, &damaged.page);
         let segments = page.stored.iter().filter_map(|(at, _)| store.journal.range_around(Position(*at)));
         let found = FoundMessages::in_segments(store, *id, &Vec::from_iter(segments), end).ok()?;
@@ -67,8 +72,9 @@ impl<L: LiveState> Examiner<'_, L> {
         let (mut exact, mut retries) = (BTreeMap::<Sequence, _>::new(), BTreeMap::new());
         self.visit_intact(found.iter().map(|(_, position)| **position), |index, (message, body)| {
             let (&sequence, &position) = found[index];
-            let mut entry =
-                self.state.with_log(cell, |queue, _| queue.contents().saved_form(sequence, &message.entry(body), position));
+            let mut entry = self.state.with_log(cell, |queue, _| {
+                queue.contents().saved_form(sequence, &message.entry(body), position)
+            });
             let is_retry = page.delay.is_some_and(|it| entry.due < it.first_due);
             entry.due = page.delay.map_or(Time(0), |it| entry.due.max(it.first_due));
             entry.redelivered = is_retry || page.has_redelivered();
@@ -83,7 +89,11 @@ impl<L: LiveState> Examiner<'_, L> {
     }
 
     /// Skips the messages that are damaged or gone. Returns `None` after any other error, which may pass.
-    fn visit_intact(&self, positions: impl Iterator<Item = u64>, mut visit: impl FnMut(usize, WholeMessage<'_>)) -> Option<()> {
+    fn visit_intact(
+        &self,
+        positions: impl Iterator<Item = u64>,
+        mut visit: impl FnMut(usize, WholeMessage<'_>),
+    ) -> Option<()> {
         let mut is_complete = true;
         self.store.visit_messages(positions, |index, read| match read {
             Ok(message) => visit(index, message),

@@ -30,7 +30,12 @@ impl FoundMessages {
     }
 
     /// Finds only the messages in these segments, and reads the journal from the first of them up to `end`. This blocks.
-    pub(super) fn in_segments(store: &Store, queue: QueueId, segments: &[Range<u64>], end: u64) -> Result<Self, Error> {
+    pub(super) fn in_segments(
+        store: &Store,
+        queue: QueueId,
+        segments: &[Range<u64>],
+        end: u64,
+    ) -> Result<Self, Error> {
         let (mut found, start) = (FoundMessages::default(), segments.iter().map(|it| it.start).min());
         store.journal.visit_readable(start.unwrap_or(end)..end, |record| {
             if record.stream.0 == queue.0 {
@@ -78,7 +83,9 @@ impl FoundMessages {
         while let Some((first, last)) = ranges.long().zip(ranges.long()) {
             let last = last.max(first);
             let messages = self.messages.extract_if(Sequence(first)..=Sequence(last), |_, _| true);
-            removed.extend(messages.map(|(sequence, position)| (before.wrapping_add(sequence.0 - first), position)));
+            removed.extend(
+                messages.map(|(sequence, position)| (before.wrapping_add(sequence.0 - first), position)),
+            );
             before = before.wrapping_add(last - first).wrapping_add(1);
         }
         removed

@@ -274,7 +274,8 @@ fn a_damaged_page_is_rebuilt_while_its_consumer_waits() {
         while opened.broker.maintain_storage(client.now).unwrap() {
             sync(&mut opened);
         }
-        let counts = [Counter::MessagesUnreadable, Counter::MessagesRepaired].map(|it| opened.broker.counters().get(it));
+        let counts = [Counter::MessagesUnreadable, Counter::MessagesRepaired]
+            .map(|it| opened.broker.counters().get(it));
         assert!(counts[0] == 0 && counts[1] > 0, "{counts:?}");
         if crashes {
             disk = disk.crash(1);

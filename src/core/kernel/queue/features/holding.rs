@@ -16,7 +16,11 @@ pub(crate) fn delay_of(message: &MessageView<'_>, reader: &dyn HeadReader) -> Op
 }
 
 /// The message with its delay negated, as RabbitMQ's plugin delivers it. No delayed exchange holds it again.
-pub(crate) fn released(message: &MessageView<'_>, reader: &dyn HeadReader, id: Option<OriginId>) -> Arc<Message> {
+pub(crate) fn released(
+    message: &MessageView<'_>,
+    reader: &dyn HeadReader,
+    id: Option<OriginId>,
+) -> Arc<Message> {
     let delay = -i64::try_from(delay_of(message, reader).unwrap_or(0)).unwrap_or(i64::MAX);
     // Spring AMQP reads the header only if it has the type that it gives to the delay.
     let delay = match (reader.header(message.head, EXCHANGE_DELAY), i32::try_from(delay)) {

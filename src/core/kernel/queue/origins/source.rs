@@ -57,7 +57,8 @@ impl Origins {
     pub(crate) fn stable_below(&mut self, state: &State, log: &impl CommandLog) -> Sequence {
         let has_generation = self.has_generation();
         let origins = self.0.get_or_insert_default();
-        let Some(leading) = origins.leading.as_mut().filter(|it| has_generation && it.spans == origins.spans) else {
+        let Some(leading) = origins.leading.as_mut().filter(|it| has_generation && it.spans == origins.spans)
+        else {
             return Sequence(0);
         };
         leading.stable.follow(state.next, log);

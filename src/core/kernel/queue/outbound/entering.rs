@@ -107,7 +107,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) {
         let mut letter =
- Letter { needs_mark: true, ..self.begin_leaving(entry_index, self.cause_of(reason), turn) };
+            Letter { needs_mark: true, ..self.begin_leaving(entry_index, self.cause_of(reason), turn) };
         // A new leader may find the entry ready and deliver it after later messages, which only a redelivery may do.
         if turn.log.is_handed_over() {
             let sequence = self.state.contents.at(entry_index).sequence;

@@ -93,7 +93,11 @@ impl Queue {
 
     /// Takes at most `most` letters of the lane that is due first, and asks the store for the next ones. Only one batch
     /// may be out at a time, so that letters do not overtake each other.
-    pub fn take_letters<L: CommandLog, W>(&mut self, most: usize, turn: &mut Turn<'_, L, W>) -> Option<LetterBatch> {
+    pub fn take_letters<L: CommandLog, W>(
+        &mut self,
+        most: usize,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Option<LetterBatch> {
         let sendable_below = self.sendable_below(turn.log);
         let list = self.outbound.list()?;
         let (lane, waiting) = list.next_lane().filter(|(_, it)| it.due <= turn.now)?;
@@ -162,7 +166,7 @@ impl Queue {
             }
             // A letter is a copy, also of a message that many queues share.
             if sequence >= sendable_below
- || contents.message(entry_index).is_none()
+                || contents.message(entry_index).is_none()
                 || !turn.effects.allowance.reserve(contents.at(entry_index).size)
             {
                 return Err(());
