@@ -242,7 +242,7 @@ memory:
   # their indexes to the journal, and read them again when they need them. Idle queues go first. [reload]
   page_out_above: 35%
   # Whether paging also writes transient messages to disk. A restart still drops them. With false, a backlog of transient
-  # messages blocks publishers at stop_publishers_above. [reload]
+  # messages blocks publishers at stop_publishers_above, and the output for slow consumers stays in memory. [reload]
   spill_transient: true
   # The threshold for blocking publishers. Above it, the broker sends connection.blocked and stops reading from their
   # sockets; consumers continue. It must be at least page_out_above. If you set only this threshold, and set it as a

@@ -57,6 +57,7 @@ pub use session::Connection;
 pub use session::Queries;
 pub use session::RouteFilter;
 pub use session::SocketPermit;
+pub use store::SpilledOutput;
 pub use store::{
     CLUSTER_FOLDER, COPY_MARKER, Described, Describer, Detail, Fatal, Interrupt, JOURNAL_FOLDER, Snapshot,
     SnapshotError, UNFINISHED_JOURNAL, has_belonged_to_node, holds_data, mark_as_copy, mark_if_unopened,

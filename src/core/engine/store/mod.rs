@@ -33,6 +33,7 @@ mod recovered_queue;
 mod recovery;
 mod shared_bodies;
 mod snapshot;
+mod spilled_output;
 mod unsynced;
 mod waiting_for_disk;
 
@@ -54,6 +55,7 @@ pub use snapshot::{
     COPY_MARKER, Snapshot, SnapshotError, UNFINISHED_JOURNAL, mark_as_copy, mark_if_unopened,
 };
 pub(crate) use snapshot::{prepare_folder, write_journal};
+pub use spilled_output::SpilledOutput;
 pub use waiting_for_disk::{NotOnDisk, PendingWrite};
 
 use crate::model::{DEFAULT_HOST, encode_named};
@@ -183,6 +185,8 @@ pub(crate) struct Store {
     opened_at: u64,
     /// Rank: leaf.
     spilled_bodies: Mutex<RecordedBodies>,
+    /// The bytes of all [`SpilledOutput`].
+    spilled_output: AtomicU64,
     /// The node that owns this journal, if it has ever belonged to one. Rank: leaf.
     node: Mutex<Option<NodeId>>,
     /// The position of the catalogue's last record.
@@ -231,6 +235,7 @@ impl Store {
         Store {
             opened_at: journal.next().0,
             spilled_bodies: Mutex::default(),
+            spilled_output: AtomicU64::new(0),
             journal,
             epoch,
             node: Mutex::default(),

@@ -104,10 +104,9 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// peer could lose our last ones.
     async fn linger(&mut self) -> io::Result<()> {
         self.broker.deletions_known().await;
-        while self.output.pending() > 0 {
+        while self.unwritten() > 0 {
             let now = self.broker.clock().now();
-            let count = poll_fn(|context| self.stream.poll_write_output(context, &self.output, now)).await?;
-            self.output.advance(count, 0);
+            poll_fn(|context| self.poll_write_next(context, now)).await?;
         }
         self.stream.flush().await?;
         // If the stream ended together with the close-ok, some clients would take that for a lost connection.

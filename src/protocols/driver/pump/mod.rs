@@ -9,9 +9,11 @@
 //! than their consumers. After an iteration without progress it returns its read buffer, and waits for the
 //! socket, the outbox or the timer.
 //!
+//! - `slow_reader`: output that waits on disk.
 //! - `ending`: cleanup after the last iteration.
 
 mod ending;
+mod slow_reader;
 
 pub use ending::End;
 
@@ -29,6 +31,7 @@ use fairlead_engine::{Broker, Connection};
 use fairlead_kernel::Time;
 use fairlead_kernel::output::Output;
 use fairlead_kernel::session::Event;
+use slow_reader::Behind;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
@@ -76,6 +79,7 @@ pub struct Pump<A, S> {
     engine: Connection,
     input: Input,
     output: Output,
+    behind: Option<Box<Behind>>,
     /// At most so many bytes of `output` answer requests.
     answers: usize,
     /// Whether the credit for encoded deliveries is still to be returned.
@@ -130,6 +134,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             engine,
             input: Input::default(),
             output: Output::default(),
+            behind: None,
             answers: 0,
             owes_credit: false,
             unknown_allowance: settings.pre_authentication_bytes,
@@ -224,6 +229,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         }
         moved |= self.driver.defer_slow_sessions(now);
         moved |= self.write_unless_left(context, now)?;
+        self.spill_if_slow(now);
         self.engine.holds_output(self.output.pending());
         moved |= self.owes_credit && self.return_credit(now);
         output_memory::take_back(&mut self.output);
@@ -383,12 +389,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         if !self.engine.is_filled() {
             return moved;
         }
-        while self.has_room() {
-            if let Some(event) = self.engine.next_event() {
-                self.take_event(event, now);
-            } else if !self.deliver(now) {
-                break;
-            }
+        while self.has_room() && self.take_next(now) {
             moved = true;
         }
         if moved {
@@ -397,9 +398,17 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         moved
     }
 
+    /// Encodes the next event or the next deliveries; true if there were any.
+    #[inline]
+    fn take_next(&mut self, now: Time) -> bool {
+        let Some(event) = self.engine.next_event() else { return self.deliver(now) };
+        self.take_event(event, now);
+        true
+    }
+
     /// Lets the queues deliver more, unless a large message still waits for the socket. Returns whether it has.
     fn return_credit(&mut self, now: Time) -> bool {
-        self.owes_credit = self.output.pending() >= 2 * OUTPUT_BOUND;
+        self.owes_credit = self.output.pending() >= 2 * OUTPUT_BOUND || self.spilled() > 0;
         if self.owes_credit {
             self.engine.holds_output(self.output.pending());
             self.engine.count_encoded();
@@ -412,7 +421,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     /// Whether something may be taken from the outbox. A connection that is ending always takes, because it
     /// waits for answers behind its deliveries, even if its client reads nothing.
     fn has_room(&self) -> bool {
-        self.output.pending() < OUTPUT_BOUND || self.driver.adapter.is_ending()
+        (self.output.pending() < OUTPUT_BOUND && self.spilled() == 0) || self.driver.adapter.is_ending()
     }
 
     fn take_event(&mut self, event: Event, now: Time) {
@@ -441,13 +450,13 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
 
     /// Writes once; true if the socket accepted something. The task is woken when it accepts more.
     fn write(&mut self, context: &mut Context<'_>, now: Time) -> io::Result<bool> {
-        if self.output.pending() == 0 {
+        if self.unwritten() == 0 {
             // TLS may hold the end of the last write.
             let _ = Pin::new(&mut self.stream).poll_flush(context)?;
             return Ok(false);
         }
         let unsent = self.stream.unsent();
-        let Poll::Ready(written) = self.stream.poll_write_output(context, &self.output, now) else {
+        let Poll::Ready(written) = self.poll_write_next(context, now) else {
             if self.stream.unsent() < unsent {
                 // The peer has read a part of what TLS holds of the last write.
                 (self.last_written, self.unread_since) = (now, None);
@@ -458,10 +467,9 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         let count = written?;
         self.last_written = now;
         self.unread_since = None;
-        self.output.advance(count, OUTPUT_KEEP);
         // Deliveries may keep the output from ever becoming empty.
-        self.answers = self.answers.min(self.output.pending());
-        if self.output.pending() == 0 {
+        self.answers = self.answers.min(self.unwritten());
+        if self.unwritten() == 0 {
             self.poller.written();
         }
         self.turn_bytes += count;
@@ -482,7 +490,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         if !self.rested && now.since(self.last_moved) >= IDLE_AFTER {
             self.rested = true;
             self.engine.rest();
-            self.stream.rest(self.output.pending() > 0);
+            self.stream.rest(self.unwritten() > 0);
             self.driver.sessions.release_idle_memory();
             self.output.advance(0, 0);
             self.describe_at = Some(now.after(IDLE_AFTER / 20));
@@ -493,7 +501,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         let rest = (!self.rested).then(|| self.last_moved.after(IDLE_AFTER));
         let due = self.grace_until.or_else(|| self.next_due());
         let of_driver = [self.driver.deferral_due(), self.driver.departure.due()];
-        [due, rest, self.describe_at, self.lost_at, self.engine.access_ends()]
+        [due, rest, self.describe_at, self.spill_due(), self.lost_at, self.engine.access_ends()]
             .into_iter()
             .chain(of_driver)
             .flatten()

@@ -68,6 +68,11 @@ impl Socket {
         matches!(self.0, Kind::WebSocket(..))
     }
 
+    /// Whether [`Socket::poll_write_output`] must be given whole frames.
+    pub(crate) fn needs_whole_frames(&self) -> bool {
+        matches!(&self.0, Kind::WebSocket(_, websocket) if matches!(websocket.framing(), Framing::Frames(_)))
+    }
+
     /// Wraps a stream whose WebSocket handshake is complete.
     #[must_use]
     pub fn websocket(stream: Stream, framing: Framing) -> Socket {

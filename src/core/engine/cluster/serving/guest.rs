@@ -112,7 +112,14 @@ impl Guest {
                     self.end(SessionEnd::InOrder, now);
                 }
             }
-            ToGuest::Credit(_, 0) => self.unread_gets.iter_mut().for_each(Charge::clear),
+            ToGuest::Credit(consumer, 0) => {
+                self.unread_gets.iter_mut().for_each(Charge::clear);
+                self.connection
+                    .subscriptions()
+                    .get_mut(consumer)
+                    .into_iter()
+                    .for_each(Consumer::note_spilled);
+            }
             ToGuest::Credit(consumer, bytes) => {
                 let services = self.connection.caller().shared_services();
                 if let Some(consumer) = self.connection.subscriptions().get_mut(consumer) {

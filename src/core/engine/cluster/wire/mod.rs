@@ -185,8 +185,8 @@ pub(crate) enum ToGuest {
     /// Go on with a branch that the session has begun on its own node. With a timeout the branch is new
     /// there; without one, another session has brought it.
     Branch(SessionId, Xid, Option<u32>),
-    /// The client has taken this many bytes of a consumer's deliveries. 0 says that it has taken the large answers to
-    /// its Gets.
+    /// The client has taken this many bytes of a consumer's deliveries. 0 says that they have gone to the disk of its
+    /// node, or that it has taken the large answers to its Gets.
     Credit(ConsumerId, u64),
     /// The connection is about to end.
     Leave,

@@ -58,6 +58,9 @@ pub const NODE_DELIVERIES: Share = Share(1, 16);
 pub const WINDOWS: Share = Share(1, 16);
 /// Deliveries and bridges keep this however short memory is, so that queues can drain.
 pub const DRAIN_RESERVE: Share = Share(1, 64);
+/// Deliveries, above which the output of slow clients goes to disk. It is low, because the nodes of their queues count
+/// that output too.
+pub const SLOW_CLIENTS: Share = Share(1, 128);
 /// Messages that bridges are receiving.
 pub const INCOMPLETE_IN_BRIDGES: Share = Share(1, 32);
 /// Publishes on their way to other nodes, above which no further large message is read.

@@ -92,6 +92,11 @@ impl Consumer {
         let _ = queues.step(&self.cell, now, |q| q.queue.grant(self.slot, 0, bytes, &mut q.turn));
     }
 
+    /// Stops counting the deliveries that the client's node has moved to its disk.
+    pub(crate) fn note_spilled(&mut self) {
+        self.overdraft.clear();
+    }
+
     /// Raises the event that the consumer has stopped. The queue's node does that, once.
     pub(super) fn emit_unsubscribed(&self, caller: &Caller) {
         if !self.cancelled && self.cell.is_local() {
@@ -309,6 +314,18 @@ impl Subscriptions {
             match consumer.cell.placement() {
                 Placement::Local => consumer.return_credit(caller.services.queues(), bytes, now),
                 Placement::Remote(owner) => dispatcher.grant(caller.id, owner, consumer.id, bytes),
+            }
+        }
+    }
+
+    /// Tells the nodes of the queues that the deliveries which owe credit take no memory any more.
+    pub(crate) fn report_spilled(&mut self, caller: &Caller, dispatcher: &dyn Dispatcher) {
+        if std::mem::take(&mut self.has_large_get) {
+            dispatcher.report_read_gets(caller.id);
+        }
+        for consumer in self.consumers.iter().filter(|it| it.owed > 0 && !it.is_held) {
+            if let Placement::Remote(owner) = consumer.cell.placement() {
+                dispatcher.grant(caller.id, owner, consumer.id, 0);
             }
         }
     }

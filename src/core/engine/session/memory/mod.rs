@@ -6,7 +6,9 @@
 pub(super) mod arriving;
 pub(super) mod permits;
 
+use crate::runtime::budget;
 use crate::session::Connection;
+use crate::store::SpilledOutput;
 use fairlead_kernel::session::{CloseReason, Event};
 use fairlead_kernel::{Refusal, Time};
 use permits::SocketPermit;
@@ -76,6 +78,29 @@ impl Connection {
     #[inline]
     pub fn holds_output(&mut self, bytes: usize) {
         self.unwritten.set_for_output(self.caller.outbox().account(), bytes as u64);
+    }
+
+    /// Whether the output of a slow client should go to disk now.
+    #[must_use]
+    pub fn should_spill_output(&self) -> bool {
+        let (services, runtime) = (&self.caller.services, self.caller.services.runtime());
+        self.caller.outbox().account().bytes() > runtime.memory().share(budget::SLOW_CLIENTS)
+            && runtime.settings().spill_transient
+            && services.store().is_some_and(|store| !store.is_behind(runtime.pressure().pending_most()))
+    }
+
+    /// An empty place on disk for output. `None` without a journal.
+    #[must_use]
+    pub fn new_spilled_output(&self) -> Option<SpilledOutput> {
+        self.caller.services.store().cloned().map(SpilledOutput::new)
+    }
+
+    /// Notes that all encoded deliveries have left memory. Their consumers regain no credit.
+    pub fn note_spilled_output(&mut self) {
+        self.holds_output(0);
+        self.count_encoded();
+        self.free_output_buffers();
+        self.subscriptions.report_spilled(&self.caller, &*self.dispatcher);
     }
 
     /// Whether the broker has memory to keep this session handle without a connection.
