@@ -12,7 +12,8 @@ from capacity.consumer import Consumer
 from capacity.deployment import Deployment
 from capacity.ledger import CONFIRMED, Ledger, Receipts
 from capacity.publisher import Message, Publisher
-from capacity.steps import declare_queues, drain, uniform
+from capacity.steps import declare_queues, drain, publish_loads, uniform
+from support.memory import MIB
 from support.waiting import TIMEOUT
 
 PUBLISHERS = 12
@@ -111,3 +112,16 @@ def publish_without_confirms_during_a_stall(deployment: Deployment, seconds: flo
                 assert closed.code >= 300 and closed.text, "the client must learn why its messages are lost"
                 assert any(count for name, count in first.metrics().items() if name.startswith("fairlead_messages_discarded_total"))
     drain(deployment, ledger, queues)
+
+
+def pause_consumers_of_large_messages(deployment: Deployment) -> None:
+    """Together they are sent more than all deliveries may take. Another consumer is served meanwhile, and they then get everything."""
+    queues, others = declare_queues(deployment, 24), declare_queues(deployment, 1, "other")
+    receipts = Receipts(publish_loads(deployment, uniform(queues, len(queues), 6 * MIB)), is_ordered=False)
+    paused = [Consumer(deployment.pod(0), receipts, [queue], prefetch=0) for queue in queues]
+    with Connection(deployment.pod(0)) as observer:
+        deployment.until(lambda: observer.depth(queues) == 0, "each paused consumer has been sent its message", TIMEOUT)
+    drain(deployment, publish_loads(deployment, uniform(others, 3, 6 * MIB)), others)
+    for count, consumer in enumerate(paused, 1):
+        consumer.consume(count)
+    receipts.check_complete()

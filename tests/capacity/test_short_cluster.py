@@ -1,6 +1,8 @@
 """Three nodes with little memory, of which some are absent or stalled for a time."""
 
-from capacity.scenarios import publish_without_confirms_during_a_stall, restart_under_load
+import pytest
+
+from capacity.scenarios import pause_consumers_of_large_messages, publish_without_confirms_during_a_stall, restart_under_load
 from support.memory import MIB
 
 LIMIT = 256 * MIB
@@ -14,3 +16,9 @@ def test_a_node_restarts_under_load(deploy):
 def test_publishes_without_confirms_survive_a_stall_or_close_their_channel(deploy):
     with deploy(LIMIT, nodes=3, node_timeout="5 s") as deployment:
         publish_without_confirms_during_a_stall(deployment, seconds=10)
+
+
+@pytest.mark.parametrize("nodes", [1, 3], ids=["broker", "cluster"])
+def test_paused_consumers_of_large_messages_hold_up_no_other(deploy, nodes):
+    with deploy(LIMIT, nodes, settings={"timeouts": {"unread": "10 min"}}) as deployment:
+        pause_consumers_of_large_messages(deployment)
