@@ -1,6 +1,7 @@
 //! Decides which connection may finish its large message while incomplete messages have used up their share of memory.
 //!
-//! If all of them waited, none would ever complete. So one at a time has the turn, in the order in which they asked.
+//! If all of them waited, none would ever complete. So one at a time has the turn, in the order in which their messages
+//! first had to wait. A message is read in many steps, and would starve if it had to line up again for each of them.
 //! Only the first in line checks again by itself. Each of the others is woken when it becomes the first.
 
 use fairlead_kernel::Time;
@@ -13,6 +14,11 @@ const TURN_TIMEOUT: u64 = 1000;
 /// The same while it sends nothing at all, if its message is small enough to stay unfinished beside the next one.
 const SILENT_TIMEOUT: u64 = 100;
 const PROGRESS_BYTES: u64 = 256 << 10;
+/// A connection that has lost its turn keeps its place if it has sent this much in that turn, and its message is below
+/// [`MEDIUM_BYTES`]. A small socket buffer can be empty for a moment however fast its client is.
+const LEAST_PROGRESS_BYTES: u64 = 4 << 10;
+/// Messages below this size may exceed the share by half, so that they do not wait behind much larger ones.
+pub(crate) const MEDIUM_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct LargeSenders {
@@ -20,9 +26,13 @@ pub(crate) struct LargeSenders {
     line: Mutex<Line>,
 }
 
-/// A connection's place in the line, or its turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket(u64);
+/// The place of a connection's message in the line.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ticket {
+    number: u64,
+    /// The bytes with which the connection has got the turn, until it learns that it has lost it.
+    turn_began_with: Option<u64>,
+}
 
 /// What a connection asks with.
 #[derive(Clone, Copy, Debug)]
@@ -47,13 +57,13 @@ pub(crate) enum Admission {
 #[derive(Debug, Default)]
 struct Line {
     turn: Option<Turn>,
-    waiting: BTreeMap<Ticket, Waker>,
+    waiting: BTreeMap<u64, Waker>,
     tickets: u64,
 }
 
 #[derive(Debug)]
 struct Turn {
-    ticket: Ticket,
+    ticket: u64,
     /// The bytes that the connection held when it last made progress.
     bytes: u64,
     ends_at: Time,
@@ -70,6 +80,11 @@ impl LargeSenders {
         waker: &Waker,
         now: Time,
     ) -> Admission {
+        let number = ticket.map(|it| it.number);
+        if demand.excess == 0 {
+            number.into_iter().for_each(|number| self.step_aside(number));
+            return Admission::Read;
+        }
         let mut line = self.line.lock();
         let renewed = |ticket| Turn {
             ticket,
@@ -77,7 +92,7 @@ impl LargeSenders {
             ends_at: now.after_milliseconds(TURN_TIMEOUT),
             silence_ends_at: None,
         };
-        if let Some(turn) = line.turn.as_mut().filter(|turn| Some(turn.ticket) == *ticket) {
+        if let Some(turn) = line.turn.as_mut().filter(|turn| Some(turn.ticket) == number) {
             turn.silence_ends_at = None;
             if demand.is_held || demand.bytes >= turn.bytes + PROGRESS_BYTES {
                 *turn = renewed(turn.ticket);
@@ -87,13 +102,14 @@ impl LargeSenders {
         // The message that has the turn does not count against the share.
         if line.turn.as_ref().is_some_and(|turn| turn.bytes >= demand.excess) {
             drop(line);
-            self.leave(ticket);
+            number.into_iter().for_each(|number| self.step_aside(number));
             return Admission::Read;
         }
-        // A connection that has lost its turn goes to the back.
-        let own =
-            ticket.filter(|ticket| line.waiting.contains_key(ticket)).unwrap_or(Ticket(line.tickets + 1));
-        (line.tickets, *ticket) = (line.tickets.max(own.0), Some(own));
+        let has_used_turn = |before| (before + LEAST_PROGRESS_BYTES..MEDIUM_BYTES).contains(&demand.bytes);
+        let kept = ticket.filter(|it| it.turn_began_with.is_none_or(has_used_turn));
+        let own = kept.map_or(line.tickets + 1, |it| it.number);
+        (line.tickets, *ticket) =
+            (line.tickets.max(own), Some(Ticket { number: own, turn_began_with: None }));
         line.waiting.insert(own, waker.clone());
         if line.waiting.keys().next() != Some(&own) {
             return Admission::Wait;
@@ -107,13 +123,14 @@ impl LargeSenders {
         }
         line.waiting.pop_first();
         line.turn = Some(renewed(own));
+        *ticket = Some(Ticket { number: own, turn_began_with: Some(demand.bytes) });
         wake_first(line);
         Admission::Read
     }
 
     /// Shortens the turn of a connection that has nothing to read.
     pub(crate) fn note_silence(&self, ticket: Ticket, now: Time) {
-        if let Some(turn) = self.line.lock().turn.as_mut().filter(|turn| turn.ticket == ticket) {
+        if let Some(turn) = self.line.lock().turn.as_mut().filter(|turn| turn.ticket == ticket.number) {
             turn.silence_ends_at.get_or_insert(now.after_milliseconds(SILENT_TIMEOUT));
         }
     }
@@ -122,13 +139,18 @@ impl LargeSenders {
         !self.line.lock().waiting.is_empty()
     }
 
-    /// Ends a connection's turn or its wait.
+    /// Gives up the place of a message that is complete.
     pub(crate) fn leave(&self, ticket: &mut Option<Ticket>) {
-        let Some(ticket) = ticket.take() else { return };
+        ticket.take().into_iter().for_each(|it| self.step_aside(it.number));
+    }
+
+    /// Ends a connection's turn or its wait.
+    fn step_aside(&self, ticket: u64) {
         let mut line = self.line.lock();
-        line.waiting.remove(&ticket);
-        line.turn.take_if(|turn| turn.ticket == ticket);
-        wake_first(line);
+        if line.waiting.remove(&ticket).is_some() | line.turn.take_if(|turn| turn.ticket == ticket).is_some()
+        {
+            wake_first(line);
+        }
     }
 }
 
@@ -142,6 +164,24 @@ fn wake_first(line: parking_lot::MutexGuard<'_, Line>) {
 mod tests {
     use super::Admission::{First, Read, Wait};
     use super::*;
+
+    #[test]
+    fn a_message_keeps_its_place_until_it_is_complete() {
+        let (senders, [mut holder, mut old, mut new]) = (LargeSenders::default(), [None; 3]);
+        let ask = |ticket: &mut Option<Ticket>, excess| {
+            senders.ask(ticket, Demand { bytes: 16 << 10, excess, is_held: false }, Waker::noop(), Time(0))
+        };
+        assert_eq!(
+            [ask(&mut holder, 1 << 20), ask(&mut old, 1 << 20), ask(&mut old, 0)],
+            [Read, First, Read]
+        );
+        assert_eq!(
+            [ask(&mut new, 1 << 20), ask(&mut old, 1 << 20), ask(&mut new, 1 << 20)],
+            [First, First, Wait]
+        );
+        senders.leave(&mut old);
+        assert_eq!(ask(&mut old, 1 << 20), Wait);
+    }
 
     #[test]
     fn one_sender_finishes_at_a_time_and_a_stalled_one_is_passed_over() {

@@ -1,6 +1,6 @@
 //! Limits the memory of messages that have not been received completely, by pausing their senders.
 
-use crate::connections::large_senders::{Admission, Demand, Ticket};
+use crate::connections::large_senders::{Admission, Demand, MEDIUM_BYTES, Ticket};
 use crate::runtime::{Holder, Memory, MemoryLevel, Runtime, budget};
 use crate::session::caller::Caller;
 use fairlead_kernel::Time;
@@ -8,8 +8,6 @@ use fairlead_kernel::queue::LARGE_MESSAGE;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-/// Messages below this size may exceed the share by half, so that they do not wait behind much larger ones.
-const MEDIUM_BYTES: u64 = 1 << 20;
 /// While memory is scarce, a connection reads this many bytes at a time, and any longer message counts as large.
 /// Otherwise the first reads of a few thousand connections would exceed the limit.
 const SCARCE_BYTES: usize = 8 << 10;
@@ -149,17 +147,14 @@ impl Arriving {
             || is_forwarding_full(memory)
             || memory.account(Holder::Deliveries).bytes() > memory.share(budget::MOST_DELIVERIES);
         let share = if self.bytes < MEDIUM_BYTES { share(memory) / 2 * 3 } else { share(memory) };
-        let (excess, senders) = (
-            memory.account(Holder::Arriving).bytes().saturating_sub(share),
-            &services.connections().large_senders,
+        let excess = memory.account(Holder::Arriving).bytes().saturating_sub(share);
+        let demand = Demand { bytes: self.bytes, excess, is_held };
+        let admission = services.connections().large_senders.ask(
+            &mut self.ticket,
+            demand,
+            context.waker(),
+            services.clock().now(),
         );
-        let admission = if excess == 0 {
-            senders.leave(&mut self.ticket);
-            Admission::Read
-        } else {
-            let demand = Demand { bytes: self.bytes, excess, is_held };
-            senders.ask(&mut self.ticket, demand, context.waker(), services.clock().now())
-        };
         if is_held && admission == Admission::Read { Admission::First } else { admission }
     }
 }
