@@ -48,7 +48,10 @@ class FastPublisher(Publisher):
         self.socket.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, SIZE)
 
     def describe(self) -> str:
-        return f"{self.node.label}, {'persistent' if self.message[2] else 'transient'}, blocked: {self.blocked}"
+        # These fields of `tcp_info` tell lost packets from a broker that does not read.
+        retransmits, probes, backoff = self.socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 5)[2:]
+        kind = "persistent" if self.message[2] else "transient"
+        return f"{self.node.label}, {kind}, blocked: {self.blocked}, retransmits: {retransmits}, probes: {probes}, backoff: {backoff}"
 
     def send_some(self) -> None:
         """Continues the current message, or begins the next one. The socket must be writable."""
