@@ -34,6 +34,8 @@ pub struct Allowance {
     pub loads_index: bool,
     /// Whether the log may get the marks of dead letters. All nodes must know them, and the disk must have room.
     pub marks_letters: bool,
+    /// Whether only the journal's reserve is left, so that the queue logs nothing that can wait.
+    pub is_disk_full: bool,
     /// Whether the queue may remember more deduplication ids than it does now.
     pub adds_ids: bool,
     /// Whether the step may propose a change of what a stream's size limit counts.
@@ -57,6 +59,7 @@ impl Default for Allowance {
             read_ahead: READ_AHEAD,
             loads_index: true,
             marks_letters: true,
+            is_disk_full: false,
             adds_ids: true,
             changes_size_rule: false,
             lacks_bytes: false,

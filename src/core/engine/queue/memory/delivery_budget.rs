@@ -169,8 +169,8 @@ impl DeliveryBudget {
                 _ => READ_AHEAD,
             },
             loads_index: !runtime.pressure().memory(),
-            // A mark frees nothing, so it must not use the journal's reserve.
-            marks_letters: runtime.has_format_17() && runtime.pressure().disk() != Space::Full,
+            marks_letters: runtime.has_format_17(),
+            is_disk_full: runtime.pressure().disk() == Space::Full,
             adds_ids: memory.has_room_for_ids(),
             changes_size_rule: true,
             lacks_bytes: false,
