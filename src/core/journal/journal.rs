@@ -18,6 +18,7 @@ use crate::format::{Class, RecordHeader};
 use crate::ids::{Kind, Position, StreamId};
 use crate::options::Options;
 use crate::recovery::scan::Reader;
+use crate::scratch::Scratch;
 use crate::segments::keeper::FilePool;
 use crate::segments::room::Room;
 use crate::segments::scrub::with_retries;
@@ -115,6 +116,7 @@ pub(crate) struct Shared {
     pub copies: AtomicU64,
     /// The number of files that are not segments now, as the keeper last counted them.
     pub spare_files: AtomicU64,
+    pub scratch: Scratch,
     /// Whether the writer waits for space on the disk.
     pub blocked: AtomicBool,
     pub space: AtomicU8,

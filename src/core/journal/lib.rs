@@ -15,6 +15,7 @@
 //! - `segments`: the files of the log, and the references that retain each of them.
 //! - `checkpoint`: snapshots of streams, so that recovery need not replay everything.
 //! - `recovery`: opens a directory after a shutdown or a crash, or inspects a stopped journal.
+//! - `scratch`: files beside the log that no restart needs.
 //! - `backend`: the disk, real or simulated.
 
 pub mod backend;
@@ -25,6 +26,7 @@ mod ids;
 mod journal;
 mod options;
 mod recovery;
+mod scratch;
 mod segments;
 mod statistics;
 mod writer;
@@ -38,6 +40,7 @@ pub use options::Options;
 pub use recovery::progress::Progress;
 pub use recovery::stopped::{Report, SegmentReport, Stopped};
 pub use recovery::{Damage, Opened, Recovered, Replay, Stored};
+pub use scratch::ScratchPiece;
 pub use segments::LiveCounts;
 pub use segments::copy::KeptSegments;
 pub use segments::export::{ExportedFile, JournalExport};

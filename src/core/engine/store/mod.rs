@@ -185,8 +185,6 @@ pub(crate) struct Store {
     opened_at: u64,
     /// Rank: leaf.
     spilled_bodies: Mutex<RecordedBodies>,
-    /// The bytes of all [`SpilledOutput`].
-    spilled_output: AtomicU64,
     /// The node that owns this journal, if it has ever belonged to one. Rank: leaf.
     node: Mutex<Option<NodeId>>,
     /// The position of the catalogue's last record.
@@ -235,7 +233,6 @@ impl Store {
         Store {
             opened_at: journal.next().0,
             spilled_bodies: Mutex::default(),
-            spilled_output: AtomicU64::new(0),
             journal,
             epoch,
             node: Mutex::default(),

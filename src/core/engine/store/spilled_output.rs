@@ -1,23 +1,22 @@
-//! Encoded output that waits in the journal for a client that does not read. A restart ignores it.
+//! Encoded output that waits on disk for a client that does not read.
 
-use super::{SPILLED, Store, kind};
+use super::Store;
 use crate::runtime::run_blocking;
 use bytes::Bytes;
-use fairlead_journal::{Part, Position, Reach, ReadError, Space};
+use fairlead_journal::{ScratchPiece, Space};
 use fairlead_kernel::output::Output;
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-/// The most bytes of one record, and therefore of one read.
+/// The most bytes of one read.
 const PIECE: usize = 64 << 10;
 
 /// A queue of bytes on disk.
 pub struct SpilledOutput {
     store: Arc<Store>,
-    /// The position and the length of each record.
-    pieces: VecDeque<(u64, usize)>,
-    /// The bytes of the first record that are written to the socket.
+    pieces: VecDeque<ScratchPiece>,
+    /// The bytes of the first piece that are written to the socket.
     offset: usize,
     pending: usize,
 }
@@ -33,68 +32,48 @@ impl SpilledOutput {
         self.pending
     }
 
-    /// Moves the bytes of `output` to the end, as far as the disk has ample room. Returns whether it has moved all.
+    /// Moves the bytes of `output` to the end, if the disk has ample room. Returns whether it has moved all. This blocks.
     pub fn append(&mut self, output: &mut Output) -> bool {
-        let (store, bytes) = (&self.store, output.pending() as u64);
-        // These records cannot be compacted, so together they leave half of the space before the disk alarm.
-        let spilled = store.spilled_output.load(Ordering::Relaxed) + bytes;
-        let (free, alarm_below) = store.free_bytes_and_mark();
-        let is_ample = store.space() == Space::Enough && spilled + bytes < free.saturating_sub(alarm_below);
-        let mut claim = store.claim();
-        if !is_ample || !claim.add(bytes, Reach::Room) {
+        let (journal, bytes) = (&self.store.journal, output.pending() as u64);
+        // No consumer of a queue can free this space, so all of it leaves at least as much before the disk alarm.
+        let before_alarm = journal.free_bytes().saturating_sub(journal.low_mark());
+        if journal.space() != Space::Enough || journal.scratch_bytes() + 2 * bytes > before_alarm {
             return false;
         }
-        // The journal holds a copy until it is written, so a large message goes in several calls.
-        let mut budget = bytes.min(store.journal.options().batch_bytes as u64 * 8) as usize;
-        while budget > 0 {
-            let (mut parts, mut length) = (Vec::new(), 0);
-            for piece in output.pieces() {
-                let part = &piece[..piece.len().min(PIECE - length)];
-                length += part.len();
-                parts.push(Part::Slice(part));
-                if length == PIECE {
-                    break;
+        run_blocking(|| {
+            let mut buffer = Vec::with_capacity(PIECE);
+            while output.pending() > 0 {
+                buffer.clear();
+                for part in output.pieces() {
+                    buffer.extend_from_slice(&part[..part.len().min(PIECE - buffer.len())]);
+                    if buffer.len() == PIECE {
+                        break;
+                    }
                 }
+                // The rest stays in memory. The journal reports a failing disk.
+                let Ok(piece) = journal.write_scratch(&buffer) else { return false };
+                self.pieces.push_back(piece);
+                self.pending += buffer.len();
+                output.advance(buffer.len(), 0);
             }
-            let position = store.append_live(SPILLED, kind::BODY, &parts);
-            if position == 0 {
-                break;
-            }
-            self.pieces.push_back((position, length));
-            self.pending += length;
-            store.spilled_output.fetch_add(length as u64, Ordering::Relaxed);
-            output.advance(length, 0);
-            budget = budget.saturating_sub(length);
-        }
-        output.pending() == 0
+            true
+        })
     }
 
     /// Reads the first bytes, which stay until [`SpilledOutput::advance`]. This blocks.
     ///
     /// # Errors
-    /// The disk fails, or the record is damaged.
-    pub fn read(&self) -> Result<Bytes, ReadError> {
-        let Some((position, _)) = self.pieces.front() else { return Ok(Bytes::new()) };
-        Ok(run_blocking(|| self.store.journal.read_with_retries(Position(*position)))?.slice(self.offset..))
+    /// The disk fails, or the file is damaged.
+    pub fn read(&self) -> io::Result<Bytes> {
+        let Some(piece) = self.pieces.front() else { return Ok(Bytes::new()) };
+        Ok(Bytes::from(run_blocking(|| piece.read())?).slice(self.offset..))
     }
 
     /// Removes bytes that [`SpilledOutput::read`] has returned.
     pub fn advance(&mut self, count: usize) {
         (self.offset, self.pending) = (self.offset + count, self.pending - count);
-        if let Some(piece) = self.pieces.pop_front_if(|(_, length)| *length == self.offset) {
-            self.release(piece);
+        if self.pieces.pop_front_if(|piece| piece.length() == self.offset).is_some() {
             self.offset = 0;
         }
-    }
-
-    fn release(&self, (position, length): (u64, usize)) {
-        self.store.release(position);
-        self.store.spilled_output.fetch_sub(length as u64, Ordering::Relaxed);
-    }
-}
-
-impl Drop for SpilledOutput {
-    fn drop(&mut self) {
-        self.pieces.iter().for_each(|piece| self.release(*piece));
     }
 }

@@ -34,6 +34,7 @@ use crate::journal::{Events, Journal, Shared};
 use crate::options::Options;
 use crate::recovery::chain::Chain;
 use crate::recovery::replaying::replay_all;
+use crate::scratch::{self, Scratch};
 use crate::segments::keeper::{FilePool, Keeper, UNFINISHED};
 use crate::segments::room::Room;
 use crate::segments::{LiveCounts, Segment, SegmentTable, State, UsageCounts, file_name};
@@ -188,6 +189,7 @@ impl Journal {
             // A salvage does not know which segments are needed, so it keeps all of them.
             copies: AtomicU64::new(options.salvages.into()),
             spare_files: AtomicU64::new(0),
+            scratch: Scratch::default(),
             blocked: AtomicBool::new(false),
             space: AtomicU8::new(0),
             room: Room::new(),
@@ -361,8 +363,8 @@ fn file_pool_of(backend: &dyn Backend, chain: &Chain, options: &Options) -> Resu
         }
     }
     let names = backend.list().map_err(Error::io("listing", "the directory"))?;
-    if names.iter().any(|name| name == UNFINISHED) {
-        backend.remove(UNFINISHED).map_err(Error::io("removing", UNFINISHED))?;
+    for name in names.iter().filter(|name| *name == UNFINISHED || name.starts_with(scratch::PREFIX)) {
+        backend.remove(name).map_err(Error::io("removing", name))?;
     }
     Ok(file_pool)
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 /// A client is slow if it needs more than [`SLOW_PERIODS`] of these periods for its unwritten output.
 const PERIOD: Duration = Duration::from_secs(1);
 const SLOW_PERIODS: usize = 8;
-/// Less output is not worth a record.
+/// Less output is not worth a write.
 const WORTH_SPILLING: usize = 16 << 10;
 /// The bytes that stay in memory, so that an attempt to write needs no read.
 const KEPT: usize = 1 << 10;
@@ -71,7 +71,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
     ) -> Poll<io::Result<usize>> {
         let count = if let Some(Behind { spilled: Some(spilled), front, .. }) = self.behind.as_deref_mut() {
             if front.pending() == 0 {
-                front.share(&spilled.read().map_err(io::Error::other)?);
+                front.share(&spilled.read()?);
             }
             let count = ready!(self.stream.poll_write_output(context, front, now))?;
             front.advance(count, 0);
@@ -111,7 +111,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             return;
         }
         behind.shorten_front();
-        // Without a timeout, the records could keep their segments for ever.
+        // Without a timeout, the output could stay on disk for ever.
         if self.driver.adapter.unread_timeout().is_some() && !self.stream.needs_whole_frames() {
             self.spill(now);
         }
@@ -129,12 +129,10 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             let Some(mut spilled) = behind.spilled.take().or_else(|| self.engine.new_spilled_output()) else {
                 break;
             };
-            let before = spilled.pending();
             let is_complete = spilled.append(&mut self.output);
-            let has_moved = spilled.pending() > before;
             behind.spilled = (spilled.pending() > 0).then_some(spilled);
             has_spilled |= is_complete;
-            if !has_moved {
+            if !is_complete {
                 break;
             }
         }

@@ -112,7 +112,9 @@ impl DeliveryBudget {
         self.stalled_at.store(stalled_at, Ordering::Relaxed);
         let most = self.stalled_bytes.fetch_min(held, Ordering::Relaxed).min(held)
             + memory.share(budget::BESIDE_STALLED);
-        let has_memory = memory.process().level() < MemoryLevel::High && held < most;
+        // The stalled consumers of large messages must not take the room of the others too.
+        let has_memory = memory.process().level() < MemoryLevel::High
+            && held < most + memory.share(budget::BESIDE_STALLED);
         // Within the share, a message has at most a quarter of the limit, which gives the same total.
         let mut largest =
             if room > 0 { u64::MAX } else { memory.share(budget::MOST_DELIVERIES).saturating_sub(held) };
@@ -122,6 +124,9 @@ impl DeliveryBudget {
         } else if room == 0 && memory.spares_other_nodes() {
             // The queue and a frame each have a copy, and other nodes may send theirs to this one at the same time.
             largest = largest.min((memory.process().headroom() / 2).max(memory.share(budget::DRAIN_RESERVE)));
+        }
+        if room == 0 && held >= most {
+            largest = LARGE_MESSAGE.into();
         }
         Room { bytes: room.max(u64::from(has_memory && largest > 0 && stalled_at <= now.0)), largest }
     }

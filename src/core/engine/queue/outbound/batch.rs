@@ -38,6 +38,11 @@ pub(super) fn source_of(cause: Cause, is_kept: bool) -> Source {
     }
 }
 
+/// Whether a consumer can soon free the space that a letter takes in these targets.
+fn is_awaited(letter: &DeadLetter, route: &Route, targets: &[Arc<QueueCell>]) -> bool {
+    is_due_retry(letter.cause, &route.targets) || targets.iter().any(|it| it.is_awaiting_messages())
+}
+
 /// The room that the letters of a batch have reserved so far.
 struct Reserved {
     /// `None` without a journal.
@@ -153,15 +158,12 @@ impl Queues {
         reserved: &mut Reserved,
     ) -> Option<()> {
         let (Some(store), Some(claim)) = (&self.store, &mut reserved.claim) else { return Some(()) };
-        // A consumer can soon free the space of such a letter.
-        let is_awaited =
-            || is_due_retry(letter.cause, &route.targets) || local.iter().any(|it| it.is_awaiting_messages());
         // A transient letter is written only if it is spilled, which checks for room itself.
         let records =
             |cell: &Arc<QueueCell>| cell.with_log(|_, log| log.records_message(letter.message.persistent));
         let bytes = disk_bytes(&letter.message, local.len() + observers);
         let fits = bytes == 0
-            || store.letter_room().admits(claim, bytes, is_awaited)
+            || store.letter_room().admits(claim, bytes, || is_awaited(letter, route, local))
             || (observers == 0 && !local.iter().any(records));
         reserved.report.is_retry_stuck |= !fits && is_retry(letter.cause, local);
         fits.then_some(())
@@ -181,7 +183,7 @@ impl Queues {
             let key = lane_of(place);
             if !reserved.awaited.contains(&key) {
                 let disk = disk_bytes(&letter.message, targets.len());
-                let is_awaited = is_due_retry(letter.cause, &route.targets);
+                let is_awaited = is_awaited(letter, route, &targets);
                 let node = (&*self.runtime, self.store.as_deref());
                 match self.remote.hold(node, (place, &reserved.load), (disk, is_awaited), now) {
                     None => {

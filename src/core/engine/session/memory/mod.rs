@@ -83,10 +83,10 @@ impl Connection {
     /// Whether the output of a slow client should go to disk now.
     #[must_use]
     pub fn should_spill_output(&self) -> bool {
-        let (services, runtime) = (&self.caller.services, self.caller.services.runtime());
+        let runtime = self.caller.services.runtime();
         self.caller.outbox().account().bytes() > runtime.memory().share(budget::SLOW_CLIENTS)
             && runtime.settings().spill_transient
-            && services.store().is_some_and(|store| !store.is_behind(runtime.pressure().pending_most()))
+            && self.caller.services.store().is_some_and(|store| !store.is_stalled())
     }
 
     /// An empty place on disk for output. `None` without a journal.

@@ -275,7 +275,9 @@ impl Queue {
         }
         lanes.iter().for_each(|lane| list.join(*lane, id, turn.now));
         // A replicated log has got the mark with the death.
-        let may_mark = turn.effects.allowance.marks_letters && !turn.effects.allowance.is_disk_full && turn.log.records();
+        let may_mark = turn.effects.allowance.marks_letters
+            && !turn.effects.allowance.is_disk_full
+            && turn.log.records();
         if let Some(mark) = list.letters.get_mut(&id).filter(|_| may_mark).and_then(Letter::mark) {
             self.commit(&mark, turn);
         }

@@ -33,11 +33,16 @@ impl Disk<'_> {
     pub(super) fn has_room(self, place: Place, (earlier, bytes): (u64, u64), is_awaited: bool) -> bool {
         let is_for_group = matches!(place, Place::Group(_));
         let here = self.store.filter(|_| is_for_group);
-        let mut peers = self.nodes.node_peers().filter(|peer| is_for_group || peer.place == place);
+        let peers = self.nodes.node_peers().filter(|peer| is_for_group || peer.place == place);
+        let (full_peers, all_peers) =
+            peers.fold((0, 0), |(full, all), it| (full + u32::from(it.is_full()), all + 1));
         // Stopping at the first full disk leaves the replicas some slack, because their journals are not quite the same.
-        let is_full = here.is_some_and(|it| it.space() == Space::Full) || peers.any(|peer| peer.is_full());
-        // A retry loop goes on if this node's disk is about as full, because its room then says how much the others have.
-        let is_held = is_full && !(is_awaited && here.is_some_and(|it| it.letter_room().is_nearly_full()));
+        let is_full = here.is_some_and(|it| it.space() == Space::Full) || full_peers > 0;
+        // An awaited letter goes on if this node's disk is about as full, because its room then says how much the others have.
+        // It also does if the group has a majority without the full disk.
+        let has_way =
+            |store: &Store| store.letter_room().is_nearly_full() || (full_peers == 1 && all_peers > 1);
+        let is_held = is_full && !(is_awaited && here.is_some_and(has_way));
         let needed = DISK_SHARES * (self.in_flight.bytes() + earlier) + bytes;
         // The leader claims the room when the transfer arrives.
         !is_held
