@@ -29,7 +29,7 @@ pub(crate) struct LargeSenders {
 /// The place of a connection's message in the line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ticket {
-    number: u64,
+    pub(crate) number: u64,
     /// The bytes with which the connection has got the turn, until it learns that it has lost it.
     turn_began_with: Option<u64>,
 }
@@ -144,8 +144,8 @@ impl LargeSenders {
         ticket.take().into_iter().for_each(|it| self.step_aside(it.number));
     }
 
-    /// Ends a connection's turn or its wait.
-    fn step_aside(&self, ticket: u64) {
+    /// Ends a connection's turn or its wait. Its message keeps its place.
+    pub(crate) fn step_aside(&self, ticket: u64) {
         let mut line = self.line.lock();
         if line.waiting.remove(&ticket).is_some() | line.turn.take_if(|turn| turn.ticket == ticket).is_some()
         {

@@ -119,11 +119,14 @@ impl Arriving {
     /// Ready when the connection may send more of its message.
     #[inline]
     pub(in crate::session) fn poll(&mut self, caller: &Caller, context: &mut Context<'_>) -> Poll<()> {
-        let is_small = self.bytes < SCARCE_BYTES as u64
-            || (self.bytes <= LARGE_MESSAGE.into()
-                && self.ticket.is_none()
-                && !is_scarce(caller.services.runtime()));
-        if is_small || caller.role.is_unlisted() {
+        if self.bytes < SCARCE_BYTES as u64 || caller.role.is_unlisted() {
+            return Poll::Ready(());
+        }
+        if self.bytes <= LARGE_MESSAGE.into() && !is_scarce(caller.services.runtime()) {
+            // This applies to a message that has lined up too, or all later ones would pass it.
+            self.ticket
+                .iter()
+                .for_each(|it| caller.services.connections().large_senders.step_aside(it.number));
             return Poll::Ready(());
         }
         match self.admission(caller, context) {
