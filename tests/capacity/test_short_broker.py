@@ -1,12 +1,16 @@
 """Loads that exceed the memory of a single broker. Their messages are large, so that they need little CPU time."""
 
+from contextlib import ExitStack
 from itertools import chain
 
 from capacity import devices
+from capacity.crowds import StalledConsumer
 from capacity.ledger import Ledger
 from capacity.scenarios import hold_deliveries
 from capacity.steps import declare_queues, drain, publish_loads, uniform
+from support.client import Client
 from support.memory import MIB
+from support.waiting import TIMEOUT
 
 LIMIT = 256 * MIB
 
@@ -44,3 +48,16 @@ def test_offline_mqtt_sessions_do_not_block_publishers(deploy):
         deployment.run(devices.publish_mqtt, deployment.pod(0), ledger.open_book(), chain(images, commands))
         assert ledger.count() == 200
         devices.bring_back(deployment, ledger, sessions)
+
+
+def test_paused_consumers_whose_output_stays_in_memory_leave_room_for_smaller_messages(deploy):
+    with deploy(LIMIT, settings={"timeouts": {"unread": "10 min"}, "memory": {"spill_transient": False}}) as deployment:
+        queues, others = declare_queues(deployment, 16), declare_queues(deployment, 1, "other")
+        large, small = (publish_loads(deployment, uniform(names, count, size)) for names, count, size in [(queues, 16, 5 * MIB), (others, 200, 20_000)])
+        with ExitStack() as connections:
+            pod = deployment.pod(0)
+            for queue in queues:
+                connections.enter_context(StalledConsumer(pod, queue, no_ack=False))
+            deployment.until(lambda: Client(pod).get("memory")["holders"]["deliveries"] > LIMIT * 3 // 16, "the deliveries are buffered", TIMEOUT)
+            drain(deployment, small, others)
+        drain(deployment, large, queues)

@@ -14,8 +14,8 @@ from cluster.members import start, together
 from cluster.replicas import are_current, leader_of
 from support.disks import damage, hanging_disk, journal_files
 from support.processes import peak_memory
-from support.publishing import PERSISTENT
-from support.steps import get_bodies, get_one
+from support.publishing import PERSISTENT, publish_numbers
+from support.steps import Inbox, get_bodies, get_one
 from support.waiting import pump_until, until
 
 pytestmark = pytest.mark.long
@@ -94,6 +94,24 @@ def give_small_disk(node):
     data.mkdir()
     node.wrapper = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=256m none "$0" && exec "$@"', str(data)]
     return data
+
+
+@ROLES
+def test_one_full_disk_does_not_keep_dead_letters_from_a_waiting_consumer(nodes, role):
+    victim, *others = nodes
+    data = give_small_disk(victim)
+    with_queue(nodes, leader=role == "follower")
+    channel, worker = others[1].channel(), others[1].channel()
+    channel.queue_declare("source", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"})
+    bodies = publish_numbers(channel, "source", range(300), 20_000)
+    Inbox(worker, "source").wait(len(bodies))
+    inbox = Inbox(others[0].channel(), "q", auto_ack=True)
+    fill_disk(Path(f"/proc/{victim.process.pid}/root{data}/ballast"))
+    victim.logs("the disk is full")
+
+    worker.basic_nack(len(bodies), multiple=True, requeue=False)
+
+    assert inbox.wait(len(bodies)) == bodies
 
 
 @ROLES

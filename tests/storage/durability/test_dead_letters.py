@@ -243,6 +243,25 @@ def test_a_queue_that_is_deleted_after_a_rejection_still_sends_the_letters_that_
     until(lambda: samples(node, "queues_bequeathing")[0][1] == 0, "the end of the deleted queue")
 
 
+def test_a_queue_that_is_deleted_on_a_full_disk_sends_its_letters_after_a_restart(node, how):
+    channel = node.channel()
+    channel.queue_declare("due", durable=True)
+    channel.queue_declare("wait", durable=True, arguments=TO_DUE)
+    bodies = publish_numbers(channel, "wait", range(5), 100)
+    node.configure("journal: {keep_free: 1 TiB, stop_publishers_below: 1 TiB}")
+    node.restart(signal.SIGTERM)
+    worker = node.channel()
+    Inbox(worker, "wait").wait(len(bodies))
+    worker.basic_nack(len(bodies), multiple=True, requeue=False)
+    until(lambda: node.queue("wait")["messages_dlx"] == len(bodies), "the letters wait for disk space")
+
+    worker.queue_delete("wait")
+    node.configure(None)
+    node.restart(how)
+
+    assert Inbox(node.channel(), "due").wait(len(bodies)) == bodies
+
+
 @pytest.mark.memory_limit(None, reason="the code of a debug build alone is as large as this test's limit, so the test subtracts it")
 def test_rejections_stop_with_the_deliveries_before_their_letters_fill_the_memory(make_node):
     node = make_node("memory: {limit: 64 MiB}").start()
