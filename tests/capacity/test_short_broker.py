@@ -53,7 +53,8 @@ def test_offline_mqtt_sessions_do_not_block_publishers(deploy):
 def test_paused_consumers_whose_output_stays_in_memory_leave_room_for_smaller_messages(deploy):
     with deploy(LIMIT, settings={"timeouts": {"unread": "10 min"}, "memory": {"spill_transient": False}}) as deployment:
         queues, others = declare_queues(deployment, 16), declare_queues(deployment, 1, "other")
-        large, small = (publish_loads(deployment, uniform(names, count, size)) for names, count, size in [(queues, 16, 5 * MIB), (others, 200, 20_000)])
+        large = publish_loads(deployment, uniform(queues, 16, 5 * MIB))
+        small = publish_loads(deployment, uniform(others, 200, 20_000))
         with ExitStack() as connections:
             pod = deployment.pod(0)
             for queue in queues:
