@@ -3,7 +3,8 @@
 //! The others run after the last step:
 //!
 //! - `truth` judges the broker while the last fault and the stalled clients are still there.
-//! - `progress` then heals everything, lets `consumers` and `retained` judge the clients' service, and drains the queues.
+//! - `progress` then heals everything, lets `consumers` and `retained` judge the clients' service, and empties the queues
+//!   with `drains`.
 //! - `fate` accounts for every message, with the rules of `reasons` and `jobs`.
 //! - `reports` compares the losses with the broker's counts and previews.
 
@@ -13,6 +14,7 @@ mod consumers;
 pub mod content;
 pub mod definitions;
 pub mod disk;
+mod drains;
 pub mod effects;
 pub mod fate;
 mod jobs;

@@ -1,6 +1,9 @@
 //! Draws the first steps of a plan. They build the states that its focuses are about, in the first queue. Steps in a
 //! random order would rarely build such a state before they destroy it.
 
+mod shortage;
+mod waiting;
+
 use super::Focus;
 use super::steps::Drawer;
 use crate::plan::{
@@ -168,78 +171,6 @@ impl Drawer {
         self.add_all(&[|it| Step::Wait(it.pick(&[100, 3_000, 7_000])), publish]);
     }
 
-    /// Publishes messages, and lets them die by a rejection or, five seconds later, by their own time to live.
-    fn doom_messages(&mut self, is_rejected: bool) {
-        let time_to_live = if is_rejected { 0 } else { 5_000 };
-        let step = self.publish_with(|it| (it.delay, it.is_held, it.time_to_live) = (0, false, time_to_live));
-        self.push(step);
-        if is_rejected {
-            self.reject();
-        }
-    }
-
-    fn reject(&mut self) {
-        let (client, count) = (self.any_client(), self.pick(&[3, 40, 40]));
-        let settling = Settling::Reject;
-        if self.random.one_in(4) {
-            self.push(Step::Consume { client, queue: 0, prefetch: 0, settling, is_selective: false });
-            self.push(Step::Close { client });
-        } else {
-            self.push(Step::Poll { client, queue: 0, count, settling });
-        }
-    }
-
-    fn make_dead_letters(&mut self) {
-        match self.random.below(6) {
-            0 => self.add_all(&[Self::publish, Self::bridge, Self::wait, Self::bridge]),
-            5 => self.add_all(&[Self::publish, |it| it.order(0, Action::Park), Self::repair]),
-            1 if let Some(removal) = self.remove_argument(0) => {
-                self.doom_messages(false);
-                let removal = self.pick(&[removal.clone(), removal, Action::DeleteExchange]);
-                self.push_order(0, removal);
-                self.push(Step::Wait(6_000));
-            }
-            2 if let Some(target) = self.dead_letter_queue(0) => {
-                self.push_order(target, Action::Delete);
-                self.doom_messages(true);
-                self.add_any(&[Self::watch, Self::wait, Self::operate, Self::crash]);
-                self.push(Step::Declare(target));
-            }
-            _ => {
-                self.doom_messages(true);
-                self.random.one_in(2).then(|| self.add(Self::publish));
-                self.add_any(&[Self::repair, Self::repair, Self::bridge]);
-                self.random.one_in(2).then(|| self.reject());
-            }
-        }
-    }
-
-    /// Rejected messages wait in a queue that returns them, and fail again.
-    fn retry(&mut self) {
-        self.doom_messages(true);
-        match self.dead_letter_queue(0).and_then(|it| Some((it, self.remove_argument(it)?))) {
-            Some((queue, removal)) if self.random.one_in(3) => self.push_order(queue, removal),
-            _ if self.random.one_in(2) => self.add(Self::repair),
-            _ => self.disturb(),
-        }
-        for _ in 0..self.random.below(3) {
-            self.push(Step::Wait(6_000));
-            self.reject();
-        }
-        self.push(Step::Wait(6_000));
-    }
-
-    /// Dead letters wait in their source, which every guard must count.
-    fn hold_dead_letters(&mut self) {
-        self.doom_messages(true);
-        match self.random.below(5) {
-            0 => self.push_order(0, Action::DeleteIf(Condition::Empty)),
-            1 => self.push(Step::Wait(6_000)),
-            2 => self.add_any(&[Self::repair, Self::bridge]),
-            _ => self.disturb(),
-        }
-    }
-
     /// A worker publishes its results to a queue that soon refuses them.
     fn refuse_results(&mut self) {
         let results = self.work_queues - 1;
@@ -269,59 +200,6 @@ impl Drawer {
         self.add_all(&[Self::publish, Self::settle]);
     }
 
-    fn schedule(&mut self) {
-        let delay = self.pick(&self.delays[2..]);
-        let is_held = self.random.one_in(2);
-        let mut step =
-            self.publish_with(|it| (it.delay, it.is_held) = (delay, is_held && it.topic.is_some()));
-        if let Step::Publish { client, batch } = &mut step {
-            batch.is_held &= self.plan.clients[*client].protocol != Protocol::Mqtt;
-        }
-        self.push(step);
-        self.disturb();
-        self.push(Step::Wait(7_000));
-    }
-
-    /// So many messages wait that their entries leave memory too.
-    fn schedule_many(&mut self) {
-        let (client, delay) = (self.plan.clients.len(), self.pick(&self.delays[2..]));
-        self.plan.clients.push(Profile::administrator(0));
-        let count = if self.plan.nodes == 1 && self.fan_out == 1 { 70_000 } else { 3_000 };
-        let batch = Batch { queues: vec![0], count, size: 8, delay, is_persistent: true, ..Batch::default() };
-        self.push(Step::Publish { client, batch });
-        self.disturb();
-    }
-
-    /// A consumer waits for delayed messages that cannot wait for it.
-    fn await_due_messages(&mut self) {
-        if !self.plan.queues[0].is_stream() {
-            self.plan.queues[0].arguments.insert("x-message-ttl".to_owned(), 0.into());
-        }
-        let (client, settling) = (self.plan.clients.len(), Settling::Acknowledge);
-        self.plan.clients.push(Profile::administrator(0));
-        self.push(Step::Consume { client, queue: 0, prefetch: 0, settling, is_selective: false });
-        let (client, is_paced) = (self.client(), self.random.one_in(2));
-        let batch = Batch { delay: 5_000, time_to_live: 0, is_paced, ..self.batch(client, 30, 8) };
-        self.push(Step::Publish { client, batch: batch.clone() });
-        // Other messages arrive while these become due.
-        self.plan.steps.push(Step::After(4_990));
-        self.push(Step::Publish {
-            client,
-            batch: Batch { delay: 0, is_held: false, is_paced: true, ..batch },
-        });
-        self.push(Step::Wait(3_000));
-    }
-
-    /// Dead letters return after their keys have got newer values.
-    fn retry_old_values(&mut self) {
-        let publish = |it: &mut Self| {
-            it.publish_with(|batch| (batch.keys, batch.count, batch.delay, batch.is_held) = (3, 9, 0, false))
-        };
-        self.add(publish);
-        self.reject();
-        self.add_all(&[publish, Self::repair]);
-    }
-
     fn subscribe(&mut self, queue: usize) {
         let (client, settling) =
             (self.any_client(), self.pick(&[Settling::Acknowledge, Settling::Acknowledge, Settling::Never]));
@@ -342,97 +220,6 @@ impl Drawer {
         self.random.one_in(3).then(|| self.add(Self::work));
         self.disturb();
         self.add_any(&[Self::publish, Self::consume]);
-    }
-
-    /// Other applications are there first, or come when there is a backlog.
-    fn crowd_in(&mut self) {
-        if self.random.one_in(3) {
-            let client = self.client();
-            let batch =
-                Batch { delay: 0, is_held: false, time_to_live: 0, ..self.batch(client, 24, 500_000) };
-            self.push(Step::Publish { client, batch });
-            return self.add(Self::neglect);
-        }
-        match self.random.below(12) {
-            0 if self.plan.nodes == 1 => self.push(Step::LeaveWills { node: 0, count: 10_000 }),
-            1..4 => self.read_retained_slowly(),
-            _ => {
-                self.add(Self::listen);
-                self.add_any(&[Self::publish, Self::fill_memory, Self::retain, Self::retain]);
-            }
-        }
-    }
-
-    /// Devices subscribe to large retained messages, and do not read them.
-    fn read_retained_slowly(&mut self) {
-        let [mut retain, mut listen] = [self.retain(), self.listen()];
-        if let (Step::Publish { batch, .. }, Step::Listen(listeners)) = (&mut retain, &mut listen) {
-            (batch.count, batch.size, batch.padding, batch.is_spread) =
-                (6, 500_000, 0, self.dead_letter_queue(0).is_none());
-            *listeners = Listeners {
-                protocol: Protocol::Mqtt,
-                connections: 40,
-                subscriptions: 1,
-                stalls: true,
-                ..*listeners
-            };
-        }
-        self.plan.steps.extend([retain, listen]);
-    }
-
-    /// The broker starts again with a transaction that has reached many queues.
-    fn recover_wide_transaction(&mut self) {
-        let client = self.plan.clients.len();
-        self.plan.clients.push(Profile { publishing: Publishing::Transactions, ..Profile::administrator(0) });
-        let (size, topic) = (self.pick(&[1_000, 4_000, 4_000]), Some("a.b".to_owned()));
-        let batch = Batch { topic, count: 150, size, is_persistent: true, ..Batch::default() };
-        self.push(Step::Publish { client, batch });
-        let crash = self.crash();
-        self.push(crash);
-    }
-
-    /// The volume fills with messages, or with their dead letters.
-    fn fill_disk(&mut self) {
-        let Some(target) = self.dead_letter_queue(0).filter(|_| !self.random.one_in(3)) else {
-            return self.add(Self::fill_volume);
-        };
-        if let Some(&node) = self.plan.roomy_nodes.first().filter(|_| !self.plan.queues[0].is_stream()) {
-            return self.overfill_other_nodes(node);
-        }
-        let is_small = self.plan.queues[target].copies > 0;
-        let mut step = if is_small { self.fill_memory() } else { self.fill_volume() };
-        if let Step::Publish { batch, .. } = &mut step {
-            (batch.time_to_live, batch.is_persistent) = (5_000, true);
-        }
-        self.push(step);
-        self.push(Step::Wait(6_000));
-    }
-
-    /// A roomy node has more dead letters than fit on the fullest one.
-    fn overfill_other_nodes(&mut self, node: usize) {
-        let (client, size) = (self.plan.clients.len(), self.pick(&[100_000, 1_000_000]));
-        self.plan.queues[0].node = node;
-        self.plan.queues[0].arguments.insert(Queue::GROUP_SIZE.to_owned(), 1.into());
-        self.plan.clients.push(Profile::administrator(node));
-        let count = std::mem::take(&mut self.bytes_left).min(self.plan.volume_mib * MIB) / size;
-        let batch = Batch {
-            queues: vec![0],
-            count,
-            size,
-            time_to_live: 5_000,
-            is_persistent: true,
-            ..Batch::default()
-        };
-        self.plan.steps.extend([Step::Publish { client, batch }, Step::Wait(8_000)]);
-    }
-
-    /// Clients may have begun before memory runs short.
-    fn run_short(&mut self) {
-        if self.random.one_in(2) {
-            self.add(Self::consume);
-            self.random.one_in(2).then(|| self.add_any(&[Self::stall, Self::stop_reading]));
-        }
-        self.add(Self::fill_memory);
     }
 
     /// The first client is mostly the contractor. It may be unable to hear of its revocation, and so may its node.
