@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 
 /// The memory size that is assumed if the system does not tell it, in bytes.
 const UNKNOWN_MEMORY: u64 = 1 << 30;
+/// Version 1 of control groups shows the lack of a limit as a number above this one.
+const NO_LIMIT_FROM: u64 = 1 << 62;
 
 /// A limit above which something happens. Its `Debug` form appears in log lines about a reload.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -132,18 +134,26 @@ pub fn machine_memory() -> Option<u64> {
     Some(group_limits(Path::new("/sys/fs/cgroup"), &groups).chain(data_limit).fold(machine, u64::min))
 }
 
-/// The file in which version 2 of control groups counts the socket buffers that share a limit with this process.
+/// The file in which the process's control group counts its socket buffers. Version 1 counts them only if it was told to.
 #[must_use]
-pub fn group_statistics() -> Option<PathBuf> {
-    limited_group(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
-        .map(|it| it.join("memory.stat"))
+pub fn socket_statistics() -> Option<PathBuf> {
+    socket_statistics_in(Path::new("/sys/fs/cgroup"), &fs::read_to_string("/proc/self/cgroup").ok()?)
 }
 
-/// The folder of the process's own group, if that has a limit. A group above it also counts other programs.
-fn limited_group(root: &Path, groups: &str) -> Option<PathBuf> {
-    let group = groups.lines().find_map(|line| line.strip_prefix("0::"))?.trim_start_matches('/');
-    let folder = Some(root.join(group)).filter(|it| it.is_dir()).unwrap_or_else(|| root.to_owned());
-    fs::read_to_string(folder.join("memory.max")).ok()?.trim().parse::<u64>().ok().map(|_| folder)
+/// Only the process's own group is used, and only if it has a limit. Any other group also counts other programs.
+fn socket_statistics_in(root: &Path, groups: &str) -> Option<PathBuf> {
+    groups.lines().find_map(|line| {
+        let (root, group, limit, file) = match line.split_once(':')?.1.split_once(":/")? {
+            ("", group) => (root.to_owned(), group, "memory.max", "memory.stat"),
+            ("memory", group) => {
+                (root.join("memory"), group, "memory.limit_in_bytes", "memory.kmem.tcp.usage_in_bytes")
+            }
+            _ => return None,
+        };
+        let folder = Some(root.join(group)).filter(|it| it.is_dir()).unwrap_or(root);
+        let limit: u64 = fs::read_to_string(folder.join(limit)).ok()?.trim().parse().ok()?;
+        (limit < NO_LIMIT_FROM).then(|| folder.join(file))
+    })
 }
 
 /// Reads `MemTotal` from /proc/meminfo, in bytes.

@@ -38,7 +38,7 @@ pub use difference::AT_RESTART;
 pub use journal::Journal;
 pub use limits::{Limits, Timeouts};
 pub use listeners::{Listeners, Product};
-pub use memory::{MemoryMarks, group_statistics, machine_memory};
+pub use memory::{MemoryMarks, machine_memory, socket_statistics};
 pub use mqtt::Mqtt;
 pub use overrides::Overrides;
 pub use sources::{FileVersion, Sources, Stamp};

@@ -5,7 +5,7 @@
 //! peak for a while, or after many queues and connections have gone. A broker whose queues repeatedly fill and empty
 //! therefore keeps the memory that it will need again. Other allocators return memory by themselves.
 
-use crate::config::group_statistics;
+use crate::config::socket_statistics;
 use fairlead_engine::counters::Counter;
 use fairlead_engine::{Broker, MemoryLevel};
 use std::collections::VecDeque;
@@ -50,7 +50,7 @@ pub fn limit_arenas(memory_limit: u64) {
 
 /// Starts to watch the memory of the process. The task ends with the runtime.
 pub fn watch(broker: &Arc<Broker>) {
-    let sockets = group_statistics().map(SocketMemory::new);
+    let sockets = socket_statistics().map(SocketMemory::new);
     match File::open("/proc/self/statm") {
         Ok(statm) => broker.memory().set_probe(Box::new(move || {
             Some(anonymous_bytes(&statm)? + sockets.as_ref().map_or(0, SocketMemory::bytes))
@@ -73,7 +73,7 @@ fn anonymous_bytes(statm: &File) -> Option<u64> {
     Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
 }
 
-/// The socket buffers that the control group counts towards its limit.
+/// The socket buffers that the control group counts.
 struct SocketMemory {
     statistics: PathBuf,
     /// The last reading and its time. The file costs the kernel too much to read it for every sample.
@@ -93,7 +93,8 @@ impl SocketMemory {
 
     fn read(&self) -> Option<u64> {
         let text = std::fs::read_to_string(&self.statistics).ok()?;
-        text.lines().find_map(|line| line.strip_prefix("sock "))?.parse().ok()
+        // The file of version 1 has only the number.
+        text.lines().find_map(|line| line.strip_prefix("sock ").unwrap_or(line).parse().ok())
     }
 }
 
