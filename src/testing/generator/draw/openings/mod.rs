@@ -6,10 +6,7 @@ mod waiting;
 
 use super::Focus;
 use super::steps::Drawer;
-use crate::plan::{
-    Action, Batch, Condition, Fault, Listeners, MIB, Order, Profile, Protocol, Publishing, Queue, Settling,
-    Start, Step, User,
-};
+use crate::plan::{Action, Fault, Order, Settling, Start, Step, User};
 
 impl Drawer {
     pub(super) fn open(&mut self) {

@@ -1,11 +1,7 @@
 //! The openings that make a broker short of memory or disk space.
 
-use crate::draw::Focus;
 use crate::draw::steps::Drawer;
-use crate::plan::{
-    Action, Batch, Condition, Fault, Listeners, MIB, Order, Profile, Protocol, Publishing, Queue, Settling,
-    Start, Step, User,
-};
+use crate::plan::{Batch, Listeners, MIB, Profile, Protocol, Publishing, Queue, Step};
 
 impl Drawer {
     /// Other applications are there first, or come when there is a backlog.

@@ -1,11 +1,7 @@
 //! The openings for messages that wait: dead letters, retries and delays.
 
-use crate::draw::Focus;
 use crate::draw::steps::Drawer;
-use crate::plan::{
-    Action, Batch, Condition, Fault, Listeners, MIB, Order, Profile, Protocol, Publishing, Queue, Settling,
-    Start, Step, User,
-};
+use crate::plan::{Action, Batch, Condition, Profile, Protocol, Settling, Step};
 
 impl Drawer {
     /// Publishes messages, and lets them die by a rejection or, five seconds later, by their own time to live.
