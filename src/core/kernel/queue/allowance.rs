@@ -76,7 +76,8 @@ impl Allowance {
 
     /// Allows at least these bytes, in messages of up to `largest` bytes.
     pub fn extend(&mut self, bytes: u64, largest: u64) {
-        (self.large_bytes, self.largest) = (self.large_bytes.max(bytes), self.largest.max(largest));
+        self.largest = if self.large_bytes == 0 { largest } else { self.largest.max(largest) };
+        self.large_bytes = self.large_bytes.max(bytes);
         self.is_open = true;
     }
 
