@@ -6,7 +6,6 @@ import time
 import pika
 
 from support.client import Client
-from support.jobs import take_all
 from support.node import after
 from support.publishing import declare
 from support.steps import Inbox

@@ -166,7 +166,10 @@ impl Memory {
         if least != before {
             self.before_letters.store(least, Ordering::Relaxed);
         }
-        least > 0 && (used > least + mark / 8 || self.process.level() >= MemoryLevel::Critical)
+        // The accounts count a body once for each queue that shares it, so the process may have far less.
+        let has_grown =
+            || used > least + mark / 8 && (!self.process.is_measured() || self.process.bytes() > mark);
+        least > 0 && (has_grown() || self.process.level() >= MemoryLevel::Critical)
     }
 
     /// The bytes of deliveries in transit above which large messages wait.
