@@ -1,5 +1,5 @@
-//! Files for bytes that no restart needs, and that nobody could move for compaction. In a segment, a few of them would
-//! keep the whole segment. These files are never synced, and each is deleted with its last piece.
+//! Files for temporary data that compaction cannot move. In a segment, a little of it would keep the whole segment
+//! from being recycled. These files are never synced, and each is deleted with its last piece.
 
 use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicU64, Ordering};

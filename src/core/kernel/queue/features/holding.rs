@@ -65,7 +65,7 @@ impl Queue {
     /// The sequence below which entries may be sent as letters. A due message waits until a crash cannot change its id.
     pub(crate) fn sendable_below(&mut self, log: &impl CommandLog) -> Sequence {
         // No later process or leader sends the messages of a deleted queue.
-        if self.delayed_exchange().is_none() || self.state.is_gone() {
+        if self.delayed_exchange().is_none() || self.check_usable().is_err() {
             return Sequence(u64::MAX);
         }
         self.origins.raise_floor(&self.state, log);
