@@ -259,6 +259,7 @@ def test_the_prepared_branches_of_all_nodes_share_their_limit(members, qpid):
     assert prepare(clients[2], "d") == OK
 
 
+@pytest.mark.extended
 def test_a_prepared_branch_counts_towards_the_byte_limit_on_every_node(members, qpid):
     nodes = members.started(3)
     nodes[0].api.put("vhost-limits/%2F/max-bytes", value=1000)
