@@ -12,7 +12,7 @@ from support.node import binary
 from support.publishing import PERSISTENT, publish
 from support.waiting import until
 
-OK, TIMED_OUT = 0, 2
+OK, ROLLED_BACK, TIMED_OUT = 0, 1, 2
 UNKNOWN = {"error": 404}
 LOCAL = {"x-queue-type": "quorum", "x-quorum-initial-group-size": 1}
 
@@ -254,7 +254,7 @@ def test_the_prepared_branches_of_all_nodes_share_their_limit(members, qpid):
         client.start(name, name), client.put(name, queue, "x" * 40_000), client.end(name, name)
         return client.prepare(name, name)
 
-    assert [prepare(client, name) for client, name in zip(clients, "abc", strict=True)] == [OK, OK, {"error": 506}]
+    assert [prepare(client, name) for client, name in zip(clients, "abc", strict=True)] == [OK, OK, ROLLED_BACK]
     assert clients[0].commit("a", "a") == OK
     assert prepare(clients[2], "d") == OK
 

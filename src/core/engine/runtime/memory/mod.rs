@@ -167,9 +167,8 @@ impl Memory {
             self.before_letters.store(least, Ordering::Relaxed);
         }
         // The accounts count a body once for each queue that shares it, so the process may have far less.
-        let has_grown =
-            || used > least + mark / 8 && (!self.process.is_measured() || self.process.bytes() > mark);
-        least > 0 && (has_grown() || self.process.level() >= MemoryLevel::Critical)
+        let is_real = || !self.process.is_measured() || self.process.bytes() > mark + mark / 8;
+        least > 0 && ((used > least + mark / 8 && is_real()) || self.process.level() >= MemoryLevel::Critical)
     }
 
     /// The bytes of deliveries in transit above which large messages wait.
