@@ -331,7 +331,13 @@ def test_messages_for_a_group_that_loses_all_replicas_reach_the_new_queues(membe
     nodes = members.started(5)
     until(lambda: are_current(nodes), "the groups are founded", pause=0.1)
     nodes[0].channel().queue_declare("work", durable=True)
-    names = {it["node"] for it in nodes[0].status()["groups"][nodes[0].queue("work")["group"]]["replicas"]}
+
+    def three_replicas():
+        """A group has a fourth replica while one of them moves to a new node."""
+        found = {it["node"] for it in nodes[0].status()["groups"][nodes[0].queue("work")["group"]]["replicas"]}
+        return len(found) == 3 and found
+
+    names = until(three_replicas, "the group has three replicas", pause=0.1)
     *lost, last = [node for node in nodes if node.name in names]
     first, _ = [node for node in nodes if node.name not in names]
     channel = first.channel()
