@@ -1,11 +1,15 @@
 """Dead letters wait for disk space, and do not keep consumers from freeing it."""
 
+from collections import Counter
+from pathlib import Path
+
 import pytest
 
 from cluster.members import start, together
 from cluster.replicas import are_current
 from cluster.small_volumes import MIB, declare_subscribers, on_small_volume, publish_until_stopped, purge_and_resume
 from shop.deployments import SingleNode
+from support.disks import fill_disk
 from support.publishing import PERSISTENT
 from support.waiting import until
 
@@ -20,17 +24,28 @@ def start_nodes(members, count):
     return nodes
 
 
-def test_dead_letters_leave_the_reserve_to_the_consumers(members):
-    """The two queues share their segments, so a dead letter needs new space and frees none."""
-    start(node := on_small_volume(members.make(kind=SingleNode), 512))
-    channel, count = node.channel(), 3800
+def fill_until_nearly_blocked(nodes, size, queue_of):
+    """Publishes numbered messages. Returns their number."""
+    channel, count = nodes[0].channel(), 0
+    while all(it.metrics()["fairlead_disk_free_bytes"] > 40 * MIB for it in nodes):
+        for number in range(count, count + MIB // size):
+            channel.basic_publish("", queue_of(number), number.to_bytes(4).ljust(size, b"."), PERSISTENT)
+        count += MIB // size
+    return count
+
+
+@pytest.mark.parametrize(("members_count", "size"), [(1, 100_000), (1, 4000), (3, 100_000)])
+def test_dead_letters_with_one_target_need_no_free_space(members, members_count, size):
+    """The two queues share their segments, so only compaction regains the space of the originals."""
+    nodes = start_nodes(members, members_count)
+    node, channel = nodes[0], nodes[0].channel()
     channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
     for queue in "other", "dead":
         channel.queue_declare(queue, durable=True)
-    for number in range(count):
-        channel.basic_publish("", "expiring" if number % 5 < 2 else "other", bytes(100_000), PERSISTENT)
+    count = fill_until_nearly_blocked(nodes, size, lambda number: "expiring" if number % 5 < 2 else "other")
     node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: "the disk is full" in node.log(), "the full disk", pause=0.2)
+    letters = sum(number % 5 < 2 for number in range(count))
+    until(lambda: node.queue("dead")["messages"] == letters, "all dead letters", deadline=180, pause=0.2)
 
     received, channel = [], node.channel()
     channel.basic_qos(prefetch_count=100)
@@ -41,7 +56,7 @@ def test_dead_letters_leave_the_reserve_to_the_consumers(members):
     node.channel().basic_publish("", "other", b"confirmed", PERSISTENT)
 
 
-def test_a_large_dead_letter_waits_for_room(members):
+def test_a_dead_letter_that_is_larger_than_the_free_space_shares_the_body_of_its_original(members):
     start(node := on_small_volume(members.make(kind=SingleNode), 256))
     channel = node.channel()
     channel.queue_declare("expiring", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
@@ -50,11 +65,10 @@ def test_a_large_dead_letter_waits_for_room(members):
     channel.basic_publish("", "expiring", bytes(65 * MIB), PERSISTENT)
     confirmed = publish_until_stopped(node, "other", bytes(65 * MIB))
     node.api.put("policies/%2F/expire", pattern="^expiring$", definition={"message-ttl": 1})
-    until(lambda: node.queue("expiring")["messages_ready"] == 0, "the expiry", pause=0.2)
-    assert node.queue("dead")["messages"] == 0
+    until(lambda: node.queue("dead")["messages"] == 1, "the dead letter", deadline=60, pause=0.2)
 
     assert purge_and_resume(node, ["other"]) == confirmed
-    until(lambda: node.queue("dead")["messages"] == 1, "the dead letter", deadline=60, pause=0.2)
+    assert node.channel().basic_get("dead")[2] == bytes(65 * MIB)
 
 
 @pytest.mark.parametrize(("count", "subscribers", "messages", "size"), [(1, 100, 1200, 3000), (3, 12, 120, MIB)])
@@ -85,59 +99,55 @@ def test_consumers_drain_a_full_disk_while_rejected_messages_wait(members, size)
     node = on_small_volume(members.make(kind=SingleNode), 1024)
     node.settings["memory"] = {"limit": "512MiB"}
     start(node)
-    channel, bodies = node.channel(), set()
-    channel.queue_declare("failing", durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
-    for queue in "other", "dead":
-        channel.queue_declare(queue, durable=True)
-    for number in range(820 * MIB // size):
-        bodies.add(number)
+    channel, bodies, count = node.channel(), Counter(), 820 * MIB // size
+    channel.queue_declare("failing", durable=True, arguments={"x-dead-letter-exchange": "amq.fanout"})
+    channel.queue_declare("other", durable=True)
+    dead = declare_subscribers(channel, 2, arguments={})
+    for number in range(count):
+        bodies[number] = 1 if number % 3 else len(dead)
         channel.basic_publish("", "other" if number % 3 else "failing", number.to_bytes(4).ljust(size, b"."), PERSISTENT)
-    rejected, count = [], len(bodies)
+    fill_disk(Path(f"/proc/{node.process.pid}/root{node.folder}/data/ballast"))
+    node.logs("the disk is full")
+    rejected = []
 
     def accept(own, delivery, _, body):
         assert len(body) == size
-        bodies.remove(int.from_bytes(body[:4]))
+        bodies[int.from_bytes(body[:4])] -= 1
         own.basic_ack(delivery.delivery_tag)
 
     channel.basic_qos(prefetch_count=10)
     channel.basic_consume("failing", lambda own, it, *_: (own.basic_reject(it.delivery_tag, requeue=False), rejected.append(it)))
     until(lambda: len(rejected) == (count + 2) // 3, "all rejections", deadline=120, idle=channel.connection.sleep)
-    assert "the disk is full" in node.log()
-    for queue in "other", "dead":
+    until(lambda: node.queue("failing")["messages_dlx"] == len(rejected), "the letters wait", idle=channel.connection.sleep)
+    for queue in "other", *dead:
         channel.basic_consume(queue, accept)
-    until(lambda: not bodies, "all messages", deadline=300, idle=channel.connection.sleep)
+    until(lambda: not any(bodies.values()), "all messages", deadline=300, idle=channel.connection.sleep)
     purge_and_resume(node, ["other"])
 
 
 @pytest.mark.parametrize(("count", "size"), [(1, 100_000), (1, 3000), (3, 100_000)])
 def test_a_retry_loop_continues_at_a_full_disk(members, count, size):
-    """Every message is rejected or waits in the retry queue, so the worker has nothing to acknowledge."""
+    """Every message is rejected twice, so for a long time the worker has nothing to acknowledge."""
     nodes = start_nodes(members, count)
     node, channel = nodes[0], nodes[0].channel()
     for queue, target, more in ("work", "retry", {}), ("retry", "work", {"x-message-ttl": 2000}):
         channel.queue_declare(queue, durable=True, arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target} | more)
-    outstanding, rejected, is_healthy = set(), set(), False
-    while all(it.metrics()["fairlead_disk_free_bytes"] > 40 * MIB for it in nodes):
-        for number in range(len(outstanding), len(outstanding) + MIB // size):
-            channel.basic_publish("", "work", number.to_bytes(4).ljust(size, b"."), PERSISTENT)
-            outstanding.add(number)
+    outstanding, rejections = set(range(fill_until_nearly_blocked(nodes, size, lambda _: "work"))), Counter()
 
     def work(own, delivery, properties, body):
         number = int.from_bytes(body[:4])
         assert len(body) == size
-        assert number not in rejected or delivery.redelivered or "x-death" in properties.headers
-        if is_healthy:
+        assert rejections[number] == (properties.headers["x-death"][0]["count"] if properties.headers else 0)
+        if rejections[number] == 2:
             outstanding.remove(number)
             own.basic_ack(delivery.delivery_tag)
         else:
-            rejected.add(number)
+            rejections[number] += 1
             own.basic_reject(delivery.delivery_tag, requeue=False)
 
     channel.basic_qos(prefetch_count=100)
     channel.basic_consume("work", work)
-    until(lambda: any("rejected messages are requeued" in it.log() for it in nodes), "the stall", deadline=120, idle=channel.connection.sleep)
-    is_healthy = True
-    until(lambda: not outstanding, "all messages", deadline=180, idle=channel.connection.sleep)
+    until(lambda: not outstanding, "all messages", deadline=300, idle=channel.connection.sleep)
     until(lambda: all(it.is_ready() for it in nodes), "the end of the alarm", deadline=120, idle=channel.connection.sleep)
     assert purge_and_resume(node, ["retry", "work"]) == 0
 

@@ -21,6 +21,7 @@ from support.streams import STREAM
 from support.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+COPIES_FIT_MEMORY = pytest.mark.memory_limit(None, reason="a node of the default size refuses 30 MiB for four groups")
 
 SIZES = [0, 10, 100, 1000, 5000, 100_000, MIB, 16 * MIB]
 WEIGHTS = [20, 20, 20, 20, 10, 10, 4, 0.3]
@@ -188,6 +189,7 @@ def test_a_wide_fan_out_is_blocked_before_it_fills_the_disk(members):
     publisher.join()
 
 
+@COPIES_FIT_MEMORY
 def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(members):
     """The volume has the size that the manual recommends for one such message, so the first one must be accepted."""
     nodes = start(*(on_small_volume(node, 256 + 2 * 6 * 30) for node in members.planned(3)))
@@ -197,13 +199,12 @@ def test_a_cluster_refuses_a_message_whose_copies_in_several_groups_do_not_fit(m
     confirmed = publish_until_stopped(nodes[0], "", bytes(30 * MIB), "amq.fanout")
     assert confirmed > 0
     until(lambda: any("the disk has no room for them" in node.log() for node in nodes), "the refusal in a log")
-    # Each leader decides for its own groups, so the nacked message may be in some of the queues.
     depths = [nodes[0].channel().queue_declare(queue, passive=True).method.message_count for queue in queues]
-    assert min(depths) == confirmed
-    assert max(depths) <= confirmed + 1
+    assert depths == [confirmed] * len(queues)
     assert purge_and_resume(nodes[0], queues) == sum(depths)
 
 
+@COPIES_FIT_MEMORY
 def test_a_follower_refuses_entries_that_its_disk_has_no_room_for(members):
     nodes = list(map(on_small_volume, members.planned(3), [1024, 1024, 256], strict=True))
     # As a leader, the node would refuse the publish.

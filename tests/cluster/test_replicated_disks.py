@@ -12,7 +12,7 @@ import pytest
 from cluster.backups import as_single_broker
 from cluster.members import start, together
 from cluster.replicas import are_current, leader_of
-from support.disks import damage, hanging_disk, journal_files
+from support.disks import damage, fill_disk, hanging_disk, journal_files
 from support.processes import peak_memory
 from support.publishing import PERSISTENT, publish_numbers
 from support.steps import Inbox, get_bodies, get_one
@@ -69,13 +69,6 @@ def check_replica(node, others, numbers, size=1000):
     assert until(lambda: leader_of(node, "q"), "the queue has a leader") == node.name
     consume(channel, numbers, size)
     assert get_one(channel, "q").body == b"end"
-
-
-def fill_disk(path):
-    """Writes a file until its file system is full."""
-    with open(path, "wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
-        for _ in range(1024):
-            file.write(bytes(MIB))
 
 
 @pytest.fixture
@@ -335,7 +328,7 @@ def test_a_replica_catches_up_although_its_old_and_new_backlog_do_not_fit_togeth
     publish_labelled(channel, range(130, 260), MIB)
     victim.process.send_signal(signal.SIGCONT)
     victim.logs("could not store a snapshot", "disk is full")
-    victim.logs("do not fit on the disk together")
+    victim.logs("no room for a snapshot beside")
     check_replica(victim, others, range(130, 260), MIB)
 
 

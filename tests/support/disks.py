@@ -6,11 +6,20 @@ import subprocess
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+import pytest
+
 from support.waiting import until
 
 
 def journal_files(node, journal="journal"):
     return [path for path in (node.folder / "data" / journal).rglob("*") if path.is_file()]
+
+
+def fill_disk(path):
+    """Writes a file until its file system is full."""
+    with open(path, "wb", buffering=0) as file, pytest.raises(OSError, match="No space left"):
+        for _ in range(1024):
+            file.write(bytes(1 << 20))
 
 
 def damage(node, text, journal="journal"):

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_journal::{
-    Backend, Checkpoint, Events, Journal, Keeper, Kind, LiveCounts, Need, Options, Part, Position, Record,
-    Refused, Rejected, Replay, Stored, StreamId, Writer,
+    Backend, Checkpoint, Events, Journal, Keeper, Kind, LiveCounts, Options, Part, Position, Record, Refused,
+    Rejected, Replay, Stored, StreamId, Writer,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
@@ -67,14 +67,17 @@ codec!(enum Update {
 });
 
 /// Encodes a list of updates in parts of `size` bytes. The whole list would be a second copy of the log and the snapshot,
-/// and the allocator would keep that memory.
-pub(crate) fn encode_in_parts(updates: Vec<Update>, size: usize) -> impl Iterator<Item = Vec<u8>> {
+/// and the allocator would keep that memory. The parts within a snapshot share its memory.
+pub(crate) fn encode_in_parts(updates: Vec<Update>, size: usize) -> impl Iterator<Item = Bytes> {
     let mut rest = (updates.len() as u32).encode();
     let mut pieces = updates.into_iter().flat_map(|update| match update {
         Update::Snapshot(meta, data) => [(SNAPSHOT_TAG, (meta, data.len() as u32)).encode(), data],
         other => [other.encode(), Bytes::new()],
     });
     std::iter::from_fn(move || {
+        if rest.len() >= size {
+            return Some(rest.split_to(size));
+        }
         let mut part = Vec::with_capacity(size);
         while part.len() < size {
             if rest.is_empty() {
@@ -83,7 +86,7 @@ pub(crate) fn encode_in_parts(updates: Vec<Update>, size: usize) -> impl Iterato
             }
             part.extend_from_slice(&rest.split_to(rest.len().min(size - part.len())));
         }
-        (!part.is_empty()).then_some(part)
+        (!part.is_empty()).then(|| part.into())
     })
 }
 
@@ -333,7 +336,7 @@ impl Store {
         let mut contents = self.contents.lock();
         for (number, piece) in pieces.enumerate() {
             let kind = Kind(if number == 0 { FIRST } else { 0 } | if number == last { LAST } else { 0 });
-            let record = Record { stream: STREAM, kind, live: false, need: Need::Essential };
+            let record = Record { stream: STREAM, kind, live: false };
             position = self.journal.append(record, &[Part::Slice(piece)])?;
         }
         if updates.iter().any(|update| matches!(update, Update::Entry(_) | Update::Purge(_))) {

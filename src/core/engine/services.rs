@@ -52,7 +52,7 @@ impl Services {
         let hosts = Arc::new(VirtualHosts::new(&runtime, store.clone()));
         let logins = Arc::new(Logins::new(&runtime, &metadata));
         let access = AccessControl::new(&runtime, &metadata, &logins, &hosts);
-        let queues = Arc::new(Queues::new(&runtime, store.clone(), &hosts, remote));
+        let queues = Arc::new(Queues::new(&runtime, store.clone(), (&hosts, &metadata), remote));
         let coordinator = Coordinator::new(&runtime, store.clone(), &hosts, &queues);
         let connections = Connections::new(runtime.memory().account(Holder::Deliveries).clone());
         Services {

@@ -78,17 +78,6 @@ pub struct Rejected(pub String);
 /// Why a record was not appended. Nothing of it is kept.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The disk is full. Only records that free space are taken.
-    #[error("the disk is full: only records that free space are accepted")]
-    Full,
-    /// Too many bytes wait for the disk already.
-    #[error("{pending} bytes are waiting to be written, the limit is {limit}")]
-    Busy {
-        /// Bytes that wait.
-        pending: u64,
-        /// The most that is allowed.
-        limit: u64,
-    },
     /// The record is too large. Split it into several records.
     #[error("a record of {length} bytes exceeds the limit of {limit}")]
     TooLarge {

@@ -54,17 +54,8 @@ pub enum Space {
     Enough,
     /// Less than [`Journal::low_mark`] is free.
     Low,
-    /// There is no space for the next segment. Records that can be refused are refused.
+    /// Only the reserve is left, or there is no space for the next segment.
     Full,
-}
-
-/// Whether a record may be refused when the disk is full.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
-    /// The record adds to what is kept, and is refused when there is no space.
-    Refusable,
-    /// The record is small, and frees or preserves what is kept already. It may use the reserve.
-    Essential,
 }
 
 /// The properties of a record, without its payload.
@@ -76,8 +67,6 @@ pub struct Record {
     pub kind: Kind,
     /// Whether the record keeps its segment until it is released.
     pub live: bool,
-    /// Whether the record may be refused.
-    pub need: Need,
 }
 
 /// An open journal. Clones refer to the same journal.
@@ -202,15 +191,6 @@ impl Shared {
         };
         let mut append_buffer = self.append_buffer.lock();
         append_buffer.check_open()?;
-        if record.need == Need::Refusable {
-            if self.space() == Space::Full {
-                return Err(Refused::Full);
-            }
-            let (pending, limit) = (append_buffer.pending(), self.options.pending_most);
-            if pending > limit {
-                return Err(Refused::Busy { pending, limit });
-            }
-        }
         let position = append_buffer.push(header, checksum, parts, &self.table);
         if class != Class::Owner {
             self.table.read().pin(position.0);
@@ -236,8 +216,8 @@ impl Journal {
     /// and none of yours.
     ///
     /// # Errors
-    /// The record is too large, or may be refused and there is no space, or the journal has failed or is closed. Nothing
-    /// was appended then.
+    /// The record is too large, or the journal has failed or is closed. Nothing was appended then. A lack of space is no
+    /// error: see [`Journal::claim`].
     pub fn append(&self, record: Record, parts: &[Part<'_>]) -> Result<Position, Refused> {
         self.shared.append(Class::Owner, record, parts, None)
     }

@@ -21,8 +21,6 @@ pub struct Options {
     /// Shared parts of at least this many bytes are not copied. They are kept by reference until they are
     /// written.
     pub share_from: usize,
-    /// The most bytes that may wait for the disk. Above this, records that can be refused are refused.
-    pub pending_most: u64,
     /// The number of unused segment files that are kept. Further ones are deleted after `spare_for`, or at
     /// once if space is low.
     pub spares_most: usize,
@@ -54,7 +52,6 @@ impl Default for Options {
             record_most: 4 << 20,
             batch_bytes: 2 << 20,
             share_from: 4 << 10,
-            pending_most: 256 << 20,
             spares_most: 4,
             spare_for: Duration::from_secs(30),
             keep_free: 256 << 20,

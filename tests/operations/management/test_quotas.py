@@ -9,7 +9,7 @@ import pytest
 from cluster.members import Members
 from support.client import Client
 from support.metrics import samples
-from support.steps import depth
+from support.steps import Inbox, depth
 from support.waiting import TIMEOUT, until
 
 LIMIT = "vhost-limits/%2F/max-stored-bytes"
@@ -67,6 +67,23 @@ def test_the_copies_of_a_transaction_must_fit(node):
 def test_the_copies_of_a_transaction_must_fit_in_a_cluster(members, is_durable):
     nodes = members.started(3)
     check_fan_out(nodes[0], nodes[1].channel(), is_durable)
+
+
+def test_dead_letters_that_would_multiply_wait_at_the_limit_until_a_consumer_takes_them(node, api):
+    api.put(LIMIT, value=25_000)
+    channel = node.channel()
+    channel.queue_declare("orders", durable=True, arguments={"x-dead-letter-exchange": "amq.fanout"})
+    for queue in "audit", "dead":
+        channel.queue_declare(queue, durable=True)
+        channel.queue_bind(queue, "amq.fanout")
+    assert [is_refused(node) for _ in range(4)] == [False, False, False, True]
+    Inbox(channel, "orders").wait(3)
+    channel.basic_nack(3, multiple=True, requeue=False)
+    until(lambda: node.queue("orders")["messages_dlx"] == 3, "the letters wait")
+    assert depth(channel, "audit") == 0
+
+    assert len(Inbox(channel, "dead", auto_ack=True).wait(3)) == 3
+    assert depth(channel, "audit") == 3
 
 
 def test_imported_queues_count_headers(node, api):

@@ -243,6 +243,24 @@ def test_a_queue_that_is_deleted_after_a_rejection_still_sends_the_letters_that_
     until(lambda: samples(node, "queues_bequeathing")[0][1] == 0, "the end of the deleted queue")
 
 
+@pytest.mark.parametrize("size", [5000, 1_500_000])
+def test_a_dead_letter_shares_the_stored_body_of_its_original(node, how, size):
+    channel = node.channel()
+    channel.queue_declare("due", durable=True)
+    channel.queue_declare("wait", durable=True, arguments=TO_DUE)
+    bodies = publish_numbers(channel, "wait", range(4), size)
+    before = node.metrics()["fairlead_journal_written_bytes_total"]
+    Inbox(channel, "wait").wait(len(bodies))
+    channel.basic_nack(len(bodies), multiple=True, requeue=False)
+    wait_depth(channel, "due", len(bodies))
+    channel.queue_delete("wait")
+    assert node.metrics()["fairlead_journal_written_bytes_total"] - before < 100_000
+
+    node.restart(how)
+
+    assert Inbox(node.channel(), "due").wait(len(bodies)) == bodies
+
+
 def test_a_queue_that_is_deleted_on_a_full_disk_sends_its_letters_after_a_restart(node, how):
     channel = node.channel()
     channel.queue_declare("due", durable=True)

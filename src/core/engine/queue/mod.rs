@@ -50,12 +50,13 @@ pub use figures::discards::Balance;
 pub use figures::traffic::{TotalTraffic, Traffic};
 pub(crate) use figures::{Figures, RareCounters};
 pub(crate) use memory::eviction::Eviction;
-pub(crate) use outbound::{Flight, Hold, Load, disk_bytes};
+pub(crate) use outbound::{Effect, Flight, Hold, Load, disk_bytes};
 pub(crate) use paging::{Pager, ReadRequest};
 pub(crate) use placement::{NoRemoteQueues, Owner, Placement, RemoteQueues};
 pub(crate) use registry::{QueueMap, QueueRegistry};
 pub(crate) use scratch::{BatchScratch, Group, KEEP, Scratch, recycle};
 
+use crate::metadata::Metadata;
 use crate::queue::consumers::acknowledgement_timeouts::AcknowledgementTimeouts;
 use crate::queue::consumers::reply_to::ReplyAddresses;
 use crate::queue::figures::traffic::DeletedQueueTraffic;
@@ -94,6 +95,7 @@ pub(crate) struct Queues {
     runtime: Arc<Runtime>,
     store: Option<Arc<Store>>,
     hosts: Arc<VirtualHosts>,
+    metadata: Arc<Metadata>,
     remote: Arc<dyn RemoteQueues>,
     registry: QueueRegistry,
     /// The queues of the groups that this node leads. `registry` has proxies with the same ids.
@@ -126,13 +128,14 @@ impl Queues {
     pub(crate) fn new(
         runtime: &Arc<Runtime>,
         store: Option<Arc<Store>>,
-        hosts: &Arc<VirtualHosts>,
+        (hosts, metadata): (&Arc<VirtualHosts>, &Arc<Metadata>),
         remote: Arc<dyn RemoteQueues>,
     ) -> Queues {
         Queues {
             runtime: Arc::clone(runtime),
             store,
             hosts: Arc::clone(hosts),
+            metadata: Arc::clone(metadata),
             remote,
             registry: QueueRegistry::counted_in(runtime.memory().queue_overhead()),
             led: QueueRegistry::default(),

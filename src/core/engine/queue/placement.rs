@@ -1,7 +1,7 @@
 //! Where a queue is stored, and the interface through which this node's queues reach other nodes.
 
 use super::cell::QueueCell;
-use super::outbound::{Flight, Hold, Load};
+use super::outbound::{Effect, Flight, Hold, Load};
 use crate::model::Place;
 use crate::runtime::Runtime;
 use crate::store::{ReplicaVisitor, Store};
@@ -80,13 +80,12 @@ pub(crate) trait RemoteQueues: Send + Sync {
         true
     }
 
-    /// Why a place cannot take a letter after a load of earlier ones. The letter needs that many bytes of disk space, and
-    /// may be awaited by a consumer.
+    /// Why a place cannot take a letter after a load of earlier ones. The letter needs that many bytes of disk space.
     fn hold(
         &self,
         _: (&Runtime, Option<&Store>),
         _: (Place, &Load),
-        _letter: (u64, bool),
+        _letter: (u64, Effect),
         _now: Time,
     ) -> Option<Hold> {
         None

@@ -6,7 +6,6 @@
 //! - `queue_log`, `message_writer`, `shared_bodies`, `recorded_position`: appending records
 //! - `waiting_for_disk`: responses that wait for a disk write
 //! - `unsynced`: noticing a disk that hangs
-//! - `letter_room`: the disk space that dead letters may use
 //! - `reading`: reading messages that are only on disk
 //! - `checkpoints`, `compaction`: limiting recovery time and disk usage, for the broker's `live_state`
 //! - `damage`: finding damage, and repairing or salvaging what it has hit
@@ -22,7 +21,6 @@ pub(crate) mod damage;
 mod figures;
 pub(crate) mod group;
 mod group_commit;
-mod letter_room;
 mod live_state;
 mod message_writer;
 mod queue_log;
@@ -50,7 +48,7 @@ pub(crate) use records::prepared_branches::BranchesByNumber;
 pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};
 pub use recovery::{has_belonged_to_node, holds_data, missing};
-pub(crate) use shared_bodies::{SHARE_FROM, with_shared_bodies};
+pub(crate) use shared_bodies::{KeptBody, SHARE_FROM, with_shared_bodies};
 pub use snapshot::{
     COPY_MARKER, Snapshot, SnapshotError, UNFINISHED_JOURNAL, mark_as_copy, mark_if_unopened,
 };
@@ -65,7 +63,7 @@ use damage::Repairs;
 use fairlead_cluster_api::NodeId;
 use fairlead_cluster_api::replication::OnDisk;
 use fairlead_journal::{
-    Claim, Events, Journal, Need, Part, Position, Reach, ReadError, Record, Space, StreamId,
+    Claim, Events, Journal, Part, Position, Purpose, ReadError, Record, Space, StreamId, with_padding,
 };
 use fairlead_kernel::queue::{PagePlace, SavedEntry};
 use fairlead_kernel::session::Event;
@@ -73,7 +71,6 @@ use fairlead_kernel::settings::QueueSettings;
 use fairlead_kernel::topology::{Topology, TopologyCommand};
 use fairlead_kernel::{ConnectionId, QueueId};
 use group_commit::GroupCommit;
-use letter_room::LetterRoom;
 use parking_lot::Mutex;
 use records::prepared_branches::PreparedBranches;
 use shared_bodies::RecordedBodies;
@@ -267,14 +264,14 @@ impl Store {
     }
 
     fn append(&self, stream: StreamId, kind: fairlead_journal::Kind, payload: &[u8]) {
-        let record = Record { stream, kind, live: false, need: Need::Essential };
+        let record = Record { stream, kind, live: false };
         self.append_record(record, &[Part::Slice(payload)]);
     }
 
     /// Append a record that is live until it is released. Returns its position, or 0 if the journal takes no
     /// more records.
     fn append_live(&self, stream: StreamId, kind: fairlead_journal::Kind, parts: &[Part<'_>]) -> u64 {
-        let record = Record { stream, kind, live: true, need: Need::Essential };
+        let record = Record { stream, kind, live: true };
         self.append_record(record, parts).map_or(0, |position| position.0)
     }
 
@@ -366,7 +363,7 @@ impl Store {
 
     fn record_item(&self, host: &Arc<str>, item: &records::catalogue::CatalogueItem) {
         let payload = encode_named(&(host, item));
-        let record = Record { stream: CATALOGUE, kind: kind::CHANGES, live: false, need: Need::Essential };
+        let record = Record { stream: CATALOGUE, kind: kind::CHANGES, live: false };
         let position = self.append_record(record, &[Part::Slice(&payload)]);
         self.changed.fetch_max(position.map_or(u64::MAX, |position| position.0), Ordering::Release);
     }
@@ -423,15 +420,14 @@ impl Store {
         self.journal.claim()
     }
 
-    pub(crate) fn letter_room(&self) -> LetterRoom<'_> {
-        LetterRoom::new(&self.journal)
+    pub(crate) fn room_for(&self, purpose: Purpose) -> u64 {
+        self.journal.room_for(purpose)
     }
 
     /// Claims room for records of this size, also in the reserve. Returns `None` if they would stop the journal.
     pub(crate) fn claim_with_reserve(&self, bytes: u64) -> Option<Claim> {
         let mut claim = self.journal.claim();
-        // The end of a segment stays unused if the next record does not fit there.
-        claim.add(bytes.saturating_add(bytes / 8), Reach::Reserve).then_some(claim)
+        claim.add(with_padding(bytes), Purpose::Release).then_some(claim)
     }
 
     /// Whether more than `bytes` wait for the disk, or so many that they could fill it before the alarm is raised.

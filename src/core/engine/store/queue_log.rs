@@ -10,7 +10,7 @@
 use super::damage::stand_ins::load_stand_ins;
 use super::group::OpenEntry;
 use super::message_writer::MessageWriter;
-use super::{SPILLED, Store, kind};
+use super::{KeptBody, SPILLED, Store, kind};
 use crate::model::{encode_named, group_of};
 use crate::runtime::Memory;
 use crate::store::records::entries::Page;
@@ -212,6 +212,16 @@ impl Log {
     /// Whether such a message is written to the journal when it is enqueued.
     pub(crate) fn records_message(&self, is_persistent: bool) -> bool {
         matches!(self, Log::Journal(log) if is_persistent || log.records_all)
+    }
+
+    /// The records of an entry's body, if those of another queue may refer to them. A start releases a spilled record, and a
+    /// damaged one may have been replaced.
+    pub(crate) fn keep_body(&self, queue: &mut Queue, sequence: Sequence) -> Option<KeptBody> {
+        let (Log::Journal(log), contents) = (self, queue.contents_mut()) else { return None };
+        let whole = [contents.position_of(sequence).filter(|_| !contents.is_spilled(sequence))?];
+        let at = log.journaled.parts.get(&whole[0]).map_or(&whole[..], |parts| parts);
+        let is_damaged = |record: &u64| log.store.journal.is_in_damaged_segment(Position(*record));
+        (!whole.iter().chain(at).any(is_damaged)).then(|| KeptBody::new(&log.store, at))
     }
 
     /// Writes as many of the queue's entries as possible to the journal, and frees their memory.

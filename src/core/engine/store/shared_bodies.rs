@@ -35,7 +35,7 @@ impl RecordedBodies {
 
 /// Keeps the records of a body live. Its first queue may drop the message at once, and each further queue would then
 /// write the body again, beyond the room that was claimed for it.
-pub(super) struct KeptBody(Arc<Store>, Box<[u64]>);
+pub(crate) struct KeptBody(Arc<Store>, Box<[u64]>);
 
 impl KeptBody {
     /// The queue that has just written the records must not have released them yet.
@@ -44,6 +44,11 @@ impl KeptBody {
             Arc::clone(store),
             at.iter().copied().filter(|it| store.journal.share(Position(*it))).collect(),
         )
+    }
+
+    /// Lets the queues that get this message [from now on](with_shared_bodies) refer to the body, instead of writing it.
+    pub(crate) fn lend_to(self, message: &Arc<Message>) {
+        remember(message, &self.1.clone(), || Some(self));
     }
 }
 

@@ -13,11 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+
 use crate::checkpoint::root::{NewRoot, Root, SegmentEntry, StreamCheckpoint};
 use crate::error::{ReadError, Refused};
 use crate::format::Class;
 use crate::ids::{Kind, Position, StreamId};
-use crate::journal::{Journal, Need, Record};
+use crate::journal::{Journal, Record};
 use crate::segments::{LiveCounts, Segment, State};
 use crate::writer::batch::Part;
 
@@ -100,7 +102,8 @@ impl Checkpoint {
         self.bytes
     }
 
-    /// Add a stream's snapshot, in any number of parts. A part must not be longer than a record may be.
+    /// Add a stream's snapshot, in any number of parts. A part must not be longer than a record may be. A long one is
+    /// not copied while it waits for the disk.
     ///
     /// `replay_from` is [`Journal::next`] at the moment of the snapshot. Ask for it while you hold the lock
     /// that orders the stream's records. `live` is the number of the stream's live records before it, by
@@ -113,11 +116,11 @@ impl Checkpoint {
         stream: StreamId,
         replay_from: Position,
         live: &LiveCounts,
-        parts: impl IntoIterator<Item = impl AsRef<[u8]>>,
+        parts: impl IntoIterator<Item = impl Into<Bytes>>,
     ) -> Result<(), Refused> {
         let mut positions = Vec::new();
         for part in parts {
-            positions.push(self.append(stream, part.as_ref())?);
+            positions.push(self.append(stream, Part::Shared(&part.into()))?);
         }
         let live = live.iter().collect();
         let replay_from = replay_from.0;
@@ -140,7 +143,7 @@ impl Checkpoint {
         for position in &mut checkpoint.parts {
             if self.keeps_a_sparse_segment(*position) {
                 let part = self.journal.read(Position(*position))?;
-                *position = self.append(stream, &part)?;
+                *position = self.append(stream, Part::Shared(&part))?;
             }
         }
         self.streams.insert(stream, checkpoint);
@@ -162,7 +165,7 @@ impl Checkpoint {
         };
         let bytes = root.encode();
         for part in bytes.chunks(self.journal.shared.options.record_most) {
-            let position = self.append(StreamId(0), part)?;
+            let position = self.append(StreamId(0), Part::Slice(part))?;
             root.parts.push(position);
         }
         let record = Root::encode_record(&root.parts);
@@ -171,16 +174,16 @@ impl Checkpoint {
         let superseded = self.before.root.pins().filter(|position| !kept.contains(position)).collect();
         let new = NewRoot { root, superseded };
         let parts = [Part::Slice(&record)];
-        let position = self.journal.shared.append(Class::Root, ESSENTIAL, &parts, Some(new))?;
+        let position = self.journal.shared.append(Class::Root, PART, &parts, Some(new))?;
         self.finished = true;
         Ok(position)
     }
 
-    fn append(&mut self, stream: StreamId, part: &[u8]) -> Result<u64, Refused> {
-        let record = Record { stream, ..ESSENTIAL };
-        let position = self.journal.shared.append(Class::Part, record, &[Part::Slice(part)], None)?;
+    fn append(&mut self, stream: StreamId, part: Part<'_>) -> Result<u64, Refused> {
+        let record = Record { stream, ..PART };
+        self.bytes += part.bytes().len() as u64;
+        let position = self.journal.shared.append(Class::Part, record, &[part], None)?;
         self.appended.push(position.0);
-        self.bytes += part.len() as u64;
         Ok(position.0)
     }
 
@@ -201,9 +204,8 @@ impl Checkpoint {
     }
 }
 
-/// The properties of parts and roots. They must not be refused when the disk is full, because a checkpoint
-/// then frees space.
-const ESSENTIAL: Record = Record { stream: StreamId(0), kind: Kind(0), live: false, need: Need::Essential };
+/// The properties of parts and roots.
+const PART: Record = Record { stream: StreamId(0), kind: Kind(0), live: false };
 
 impl Drop for Checkpoint {
     fn drop(&mut self) {

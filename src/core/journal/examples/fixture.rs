@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fairlead_journal::{
-    Error, Events, Folder, Journal, Kind, LiveCounts, Need, Opened, Options, Part, Position, Record,
-    Rejected, Replay, Step, Stored, StreamId,
+    Error, Events, Folder, Journal, Kind, LiveCounts, Opened, Options, Part, Position, Record, Rejected,
+    Replay, Step, Stored, StreamId,
 };
 
 struct Nothing;
@@ -48,7 +48,7 @@ fn open(folder: &Path) -> Outcome<Opened> {
 }
 
 fn append(opened: &mut Opened, number: u8) -> Outcome<Position> {
-    let record = Record { stream: StreamId(1), kind: Kind(1), live: true, need: Need::Refusable };
+    let record = Record { stream: StreamId(1), kind: Kind(1), live: true };
     let position = opened.journal.append(record, &[Part::Slice(&[number; 150])])?;
     while matches!(opened.writer.step(), Step::Durable(_)) {}
     Ok(position)
@@ -65,7 +65,7 @@ fn main() -> Outcome<()> {
     let mut live = first.journal.live_counts();
     items.iter().for_each(|position| live.add(*position, 1));
     let mut checkpoint = first.journal.checkpoint().ok_or("no other checkpoint is being made")?;
-    let parts = items.iter().map(|position| position.0.to_le_bytes());
+    let parts = items.iter().map(|position| position.0.to_le_bytes().to_vec());
     checkpoint.stream(StreamId(1), first.journal.next(), &live, parts)?;
     checkpoint.finish()?;
     for number in 30..35 {

@@ -14,13 +14,12 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fairlead_journal::{
-    Error, Events, Folder, Journal, Kind, LiveCounts, Need, Opened, Options, Part, Position, Record,
-    Rejected, Replay, Stored, StreamId,
+    Error, Events, Folder, Journal, Kind, LiveCounts, Opened, Options, Part, Position, Record, Rejected,
+    Replay, Stored, StreamId,
 };
 
 const RECORD: usize = 1024;
-const RECORD_OF_ONE: Record =
-    Record { stream: StreamId(1), kind: Kind(1), live: true, need: Need::Refusable };
+const RECORD_OF_ONE: Record = Record { stream: StreamId(1), kind: Kind(1), live: true };
 /// Bytes between two checkpoints.
 const CHECKPOINT_EVERY: u64 = 64 << 20;
 const FOR: Duration = Duration::from_secs(3);

@@ -88,10 +88,10 @@ impl Journal {
         self.shared.table.read().by_id(segment).map_or(0, |segment| segment.counts.live_bytes())
     }
 
-    /// The positions of the segment that has this one. `None` if it was recycled.
+    /// The segment that has this position. `None` if it was recycled.
     #[must_use]
-    pub fn range_around(&self, position: Position) -> Option<Range<u64>> {
-        self.shared.table.read().find(position.0).map(|segment| segment.first..segment.first + segment.size)
+    pub fn segment_of(&self, position: Position) -> Option<SegmentId> {
+        self.shared.table.read().find(position.0).map(|segment| segment.id)
     }
 
     /// The positions that a segment has room for. `None` if it was recycled.

@@ -65,6 +65,12 @@ impl Journal {
         self.shared.table.read().iter().filter_map(describe).collect()
     }
 
+    /// Whether damage was found in the segment of this position.
+    #[must_use]
+    pub fn is_in_damaged_segment(&self, position: Position) -> bool {
+        self.shared.table.read().find(position.0).is_some_and(Segment::is_damaged)
+    }
+
     /// Makes the next record begin a new segment, if it would go into this one.
     pub fn end_segment(&self, segment: SegmentId) {
         let Shared { append_buffer, table, .. } = &*self.shared;

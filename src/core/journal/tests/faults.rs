@@ -9,8 +9,8 @@ use crate::world::{ObservedEvents, World, options};
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::format::VERSION;
 use fairlead_journal::{
-    Backend, Error, Journal, Kind, Need, Part, Position, Reach, ReadError, Record, Refused, SegmentId, Space,
-    Step, Stopped, StreamId,
+    Backend, Error, Journal, Part, Position, Purpose, ReadError, Record, Refused, SegmentId, Space, Step,
+    Stopped, StreamId,
 };
 
 /// A journal with a few segments and some checkpoints, which was stopped in order.
@@ -120,11 +120,11 @@ fn journal_with(disk: &Disk, count: u64) -> (fairlead_journal::Opened, ObservedE
 }
 
 fn item(stream: u64) -> Record {
-    Record { stream: StreamId(stream), kind: ITEM, live: true, need: Need::Refusable }
+    Record { stream: StreamId(stream), kind: ITEM, live: true }
 }
 
 fn settled() -> Record {
-    Record { stream: StreamId(1), kind: SETTLED, live: false, need: Need::Essential }
+    Record { stream: StreamId(1), kind: SETTLED, live: false }
 }
 
 fn reopen(disk: &Disk) -> Result<Vec<Operation>, Error> {
@@ -182,7 +182,7 @@ fn a_segment_that_the_checkpoint_is_in_is_named_whether_its_header_is_damaged_or
     let mut checkpoint = journal.checkpoint().expect("none is being made");
     let mut live = journal.live_counts();
     before.iter().for_each(|operation| live.add(Position(operation.position), 1));
-    let parts = before.iter().map(|operation| operation.position.to_le_bytes());
+    let parts = before.iter().map(|operation| operation.position.to_le_bytes().to_vec());
     checkpoint.stream(StreamId(1), journal.next(), &live, parts).expect("taken");
     let root = checkpoint.finish().expect("taken");
     for number in 0..400_usize {
@@ -311,22 +311,17 @@ fn a_truncated_last_segment_is_distinguished_from_a_torn_end() {
 }
 
 #[test]
-fn a_full_disk_refuses_what_can_be_refused_takes_the_rest_and_recovers() {
+fn a_full_disk_takes_the_records_that_free_space_and_recovers() {
     let disk = Disk::new(1, 100 << 10);
     let (mut opened, observed, mut live) = journal_with(&disk, 1);
     let journal = opened.journal.clone();
-    let refused = loop {
-        match journal.append(item(1), &[Part::Slice(&[7; 500])]) {
-            Ok(position) => {
-                let payload = bytes::Bytes::from(vec![7; 500]);
-                live.push(Operation { position: position.0, stream: 1, kind: ITEM, payload });
-            }
-            Err(refused) => break refused,
-        }
+    while journal.space() != Space::Full {
+        let position = journal.append(item(1), &[Part::Slice(&[7; 500])]).expect("taken");
+        let payload = bytes::Bytes::from(vec![7; 500]);
+        live.push(Operation { position: position.0, stream: 1, kind: ITEM, payload });
         assert!(matches!(opened.writer.step(), Step::Durable(_)));
         opened.keeper.step().expect("only space is short");
-    };
-    assert_eq!((refused, journal.space()), (Refused::Full, Space::Full));
+    }
     assert!(observed.space_changes.load(Ordering::SeqCst) > 0);
     for operation in &live {
         let read = journal.read(Position(operation.position)).expect("readers go on");
@@ -340,7 +335,7 @@ fn a_full_disk_refuses_what_can_be_refused_takes_the_rest_and_recovers() {
         assert!(matches!(opened.writer.step(), Step::Durable(_)));
     }
     let mut checkpoint = journal.checkpoint().expect("none is being made");
-    let none: [&[u8]; 0] = [];
+    let none: [Vec<u8>; 0] = [];
     checkpoint.stream(StreamId(1), journal.next(), &journal.live_counts(), none).expect("room is reserved");
     checkpoint.finish().expect("room is reserved");
     while matches!(opened.writer.step(), Step::Durable(_)) {}
@@ -363,7 +358,7 @@ fn a_batch_that_finds_no_room_waits_for_it_and_is_not_lost() {
     }
     while matches!(opened.writer.step(), Step::Durable(_)) {}
     assert_eq!(opened.writer.step(), Step::Blocked);
-    assert_eq!(opened.journal.append(item(1), &[]), Err(Refused::Full));
+    assert_eq!(opened.journal.space(), Space::Full);
     assert!(opened.journal.durable() < last);
     assert_eq!(opened.journal.read(last).expect("it is in memory").len(), 2000);
     disk.set_capacity(1 << 20);
@@ -417,22 +412,6 @@ fn a_record_that_is_too_large_is_refused() {
 }
 
 #[test]
-fn records_are_refused_when_too_many_bytes_wait_for_the_disk() {
-    let disk = Disk::new(1, 64 << 20);
-    let (mut opened, ..) = journal_with(&disk, 0);
-    let busy = loop {
-        if let Err(refused) = opened.journal.append(item(1), &[Part::Slice(&[0; 3000])]) {
-            break refused;
-        }
-    };
-    assert!(matches!(busy, Refused::Busy { pending, limit } if pending > limit), "{busy}");
-    let essential = Record { need: Need::Essential, kind: Kind(9), ..item(1) };
-    opened.journal.append(essential, &[]).expect("taken whatever waits");
-    while matches!(opened.writer.step(), Step::Durable(_)) {}
-    opened.journal.append(item(1), &[]).expect("there is room again");
-}
-
-#[test]
 fn the_room_counts_pending_records_and_claims_and_all_of_it_can_be_written() {
     let disk = Disk::new(1, 1 << 20);
     let (mut opened, ..) = journal_with(&disk, 0);
@@ -441,14 +420,13 @@ fn the_room_counts_pending_records_and_claims_and_all_of_it_can_be_written() {
     assert!(room > 1 << 19 && room < 1 << 20, "{room}");
 
     let mut claim = opened.journal.claim();
-    assert!(claim.add(room - 100, Reach::Room));
-    assert!(!opened.journal.claim().add(101, Reach::Room) && !claim.add(101, Reach::Room));
+    assert!(claim.add(room - 100, Purpose::Growth));
+    assert!(!opened.journal.claim().add(101, Purpose::Growth) && !claim.add(101, Purpose::Growth));
     assert_eq!(opened.journal.room(), 100);
     drop(claim);
 
-    let essential = Record { need: Need::Essential, ..item(1) };
-    while opened.journal.claim().add(1000, Reach::Room) {
-        opened.journal.append(essential, &[Part::Slice(&[0; 400])]).expect("taken");
+    while opened.journal.claim().add(1000, Purpose::Growth) {
+        opened.journal.append(item(1), &[Part::Slice(&[0; 400])]).expect("taken");
     }
     while matches!(opened.writer.step(), Step::Durable(_)) {}
     assert_eq!(opened.journal.pending(), 0);
@@ -462,16 +440,33 @@ fn only_some_claims_reach_beyond_the_room() {
         Journal::open(disk, options, events, &mut Owner::default()).expect("an empty disk opens");
     opened.keeper.step().expect("the disk works");
     let (journal, without_checkpoint) = (&opened.journal, opened.journal.room());
-    let fits = |bytes, reach| journal.claim().add(bytes, reach);
+    let fits = |bytes, purpose| journal.claim().add(bytes, purpose);
 
     journal.keep_room_for_checkpoint(256 << 10);
     opened.keeper.step().expect("the disk works");
-    assert!(!fits(without_checkpoint, Reach::Room));
-    assert!(fits(without_checkpoint, Reach::Checkpoint) && !fits(without_checkpoint + 1, Reach::Checkpoint));
+    assert!(!fits(without_checkpoint, Purpose::Growth));
+    assert!(
+        fits(without_checkpoint, Purpose::SmallGrowth) && !fits(without_checkpoint + 1, Purpose::SmallGrowth)
+    );
 
     let mut claim = journal.claim();
-    assert!(claim.add(journal.room() - 1, Reach::Room));
-    assert!(!fits(256 << 10, Reach::Overhang));
-    assert!(claim.add(1000, Reach::Overhang));
-    assert!(!fits(1, Reach::Overhang) && fits(1000, Reach::Reserve));
+    assert!(claim.add(journal.room() - 1, Purpose::Growth));
+    assert!(!fits(256 << 10, Purpose::Drain));
+    assert!(claim.add(1000, Purpose::Drain));
+    assert!(!fits(1, Purpose::Drain) && fits(1000, Purpose::Release));
+}
+
+#[test]
+fn moves_leave_room_for_the_compaction_of_a_whole_segment() {
+    let segment = options().segment_size;
+    let options = fairlead_journal::Options { keep_free: 2 * segment, ..options() };
+    let (disk, events) = (Arc::new(Disk::new(1, 1 << 20)), Box::new(ObservedEvents::default()));
+    let mut opened =
+        Journal::open(disk, options, events, &mut Owner::default()).expect("an empty disk opens");
+    opened.keeper.step().expect("the disk works");
+
+    let (journal, mut moves) = (&opened.journal, opened.journal.claim());
+    assert!(moves.add(journal.room_for(Purpose::Move), Purpose::Move) && !moves.add(1, Purpose::Move));
+    assert!(journal.claim().add(segment + segment / 8, Purpose::Release));
+    assert!(journal.claim().add(1000, Purpose::Drain));
 }

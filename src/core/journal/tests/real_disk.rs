@@ -8,7 +8,7 @@ use crate::world::owner::{ITEM, Owner};
 use crate::world::temporary::Temporary;
 use fairlead_journal::format::VERSION;
 use fairlead_journal::{
-    Error, Events, Folder, Journal, Need, Opened, Options, Part, Position, Record, Replay, Stopped, StreamId,
+    Error, Events, Folder, Journal, Opened, Options, Part, Position, Record, Replay, Stopped, StreamId,
 };
 use parking_lot::{Condvar, Mutex};
 
@@ -49,7 +49,7 @@ fn open(folder: Folder, reached: &Reached, replay: &mut dyn Replay) -> Opened {
     Journal::open(Arc::new(folder), small(), Box::new(reached.clone()), replay).expect("it opens")
 }
 
-const ITEM_OF_ONE: Record = Record { stream: StreamId(1), kind: ITEM, live: true, need: Need::Refusable };
+const ITEM_OF_ONE: Record = Record { stream: StreamId(1), kind: ITEM, live: true };
 
 #[test]
 fn many_threads_append_and_wait_and_everything_is_there_after_a_restart() {

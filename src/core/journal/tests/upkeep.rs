@@ -9,16 +9,16 @@ use crate::world::{ObservedEvents, options};
 use bytes::Bytes;
 use fairlead_journal::backend::simulated::{Disk, DiskOperation};
 use fairlead_journal::{
-    Backend, Error, Journal, LiveCounts, Need, Opened, Options, Part, Position, Record, Rejected, Replay,
+    Backend, Error, Journal, LiveCounts, Opened, Options, Part, Position, Record, Rejected, Replay,
     SegmentId, Step, Stopped, Stored, StreamId,
 };
 
 fn item(stream: u64) -> Record {
-    Record { stream: StreamId(stream), kind: ITEM, live: true, need: Need::Refusable }
+    Record { stream: StreamId(stream), kind: ITEM, live: true }
 }
 
 fn settled(stream: u64) -> Record {
-    Record { stream: StreamId(stream), kind: SETTLED, live: false, need: Need::Essential }
+    Record { stream: StreamId(stream), kind: SETTLED, live: false }
 }
 
 fn open(disk: &Disk, replay: &mut dyn Replay) -> Opened {
@@ -69,7 +69,7 @@ fn checkpoint(opened: &mut Opened, streams: &[(u64, &[Position])]) {
     for (stream, items) in streams {
         let mut live = opened.journal.live_counts();
         items.iter().for_each(|position| live.add(*position, 1));
-        let parts = items.iter().map(|position| position.0.to_le_bytes());
+        let parts = items.iter().map(|position| position.0.to_le_bytes().to_vec());
         checkpoint.stream(StreamId(*stream), opened.journal.next(), &live, parts).expect("taken");
     }
     checkpoint.finish().expect("taken");
@@ -109,7 +109,7 @@ fn a_segment_recycled_during_a_checkpoint_is_not_missed_at_the_next_start() {
     let mut live = opened.journal.live_counts();
     items.iter().for_each(|position| live.add(*position, 1));
     let mut checkpoint = opened.journal.checkpoint().expect("none is being made");
-    let parts = items.iter().map(|position| position.0.to_le_bytes());
+    let parts = items.iter().map(|position| position.0.to_le_bytes().to_vec());
     checkpoint.stream(StreamId(1), opened.journal.next(), &live, parts).expect("taken");
     // The records in the snapshot are settled, and their segments are recycled before the root lists them.
     let before = opened.journal.statistics().sealed_segments;
@@ -191,7 +191,7 @@ fn one_old_live_record_does_not_pin_its_segment() {
         for live in old.iter_mut().filter(|live| range.contains(&live.0)) {
             let payload = journal.read(*live).expect("readable");
             let moved = [&live.0.to_le_bytes()[..], &payload].concat();
-            let record = Record { kind: MOVED, need: Need::Essential, ..item(1) };
+            let record = Record { kind: MOVED, ..item(1) };
             let from =
                 std::mem::replace(live, journal.append(record, &[Part::Slice(&moved)]).expect("taken"));
             assert!(journal.release(from, 1));
@@ -223,7 +223,7 @@ fn a_start_reads_what_came_after_the_checkpoint_and_no_unchanged_stream_is_writt
     settle(&mut opened, 1, &busy);
     let written = opened.journal.statistics().bytes;
     let mut second = opened.journal.checkpoint().expect("the first is durable");
-    let nothing: [&[u8]; 0] = [];
+    let nothing: [Vec<u8>; 0] = [];
     let next = opened.journal.next();
     second.stream(StreamId(1), next, &opened.journal.live_counts(), nothing).expect("taken");
     assert!(second.unchanged(StreamId(2), next).expect("taken"));
@@ -250,7 +250,7 @@ fn an_unfinished_checkpoint_has_no_effect() {
     checkpoint(&mut opened, &[(1, &items)]);
     let mut abandoned = opened.journal.checkpoint().expect("none is being made");
     let nothing = opened.journal.live_counts();
-    abandoned.stream(StreamId(1), opened.journal.next(), &nothing, [[1_u8; 8]]).expect("taken");
+    abandoned.stream(StreamId(1), opened.journal.next(), &nothing, [vec![1; 8]]).expect("taken");
     drop(abandoned);
     write_all(&mut opened);
     drop(opened);

@@ -85,7 +85,7 @@ pub use entries::volume::Volume;
 pub use features::delays::DelayEnd;
 pub use origins::Origins;
 pub use outbound::messages::would_cycle;
-pub use outbound::sending::{BatchReport, Departed, LetterAnswer, LetterAttempt, LetterBatch};
+pub use outbound::sending::{BatchReport, LetterAnswer, LetterAttempt, LetterBatch};
 pub use outbound::{Cause, DeadLetter, Lane, LetterId};
 pub use paging::Paging;
 pub use paging::eviction::Activity;

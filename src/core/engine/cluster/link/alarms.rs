@@ -2,17 +2,18 @@
 //!
 //! Each node reports its alarm to the others. They stop reading the connections that publish to that node, and notify
 //! their clients, just as the node does with its own publishers. A disk that hangs is only reported. Dead letters
-//! ignore alarms, and stop only at a full disk.
+//! ignore alarms. A node whose disk is full grants credit for those that it still has room for.
 
 use super::nodes::Nodes;
 use super::peer::Peer;
-use crate::cluster::wire::{Alarm, Record};
+use crate::cluster::wire::{Alarm, DiskCredit, Record};
 use crate::model::Place;
+use crate::queue::Effect;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::{LOW_ON_DISK, LOW_ON_MEMORY, NodeAlarm};
 use crate::services::Services;
 use crate::session::Connection;
-use fairlead_journal::Space;
+use fairlead_journal::{Purpose, Space};
 use fairlead_kernel::ConnectionId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub(crate) struct LinkAlarms {
     is_peer_stalled: bool,
     /// Whether the peer was told that this node's disk hangs.
     has_sent_stall: bool,
-    is_peer_full: bool,
+    /// What is left of the peer's last grant, while its disk is full.
+    disk_credit: Option<DiskCredit>,
     /// Whether the peer was told that this node's disk is full.
     has_sent_full: bool,
     /// The connections that `received` has blocked.
@@ -40,13 +42,27 @@ impl Peer {
         self.alarms.lock().received.clone()
     }
 
-    /// Whether the other node's disk is full. This is always false for a group.
-    pub(crate) fn is_full(&self) -> bool {
-        self.alarms.lock().is_peer_full
+    /// The bytes that such letters may take of the other node's disk. It sets no limit until it is full.
+    pub(crate) fn disk_room(&self, effect: Effect) -> u64 {
+        self.alarms.lock().disk_credit.map_or(u64::MAX, |credit| match effect {
+            Effect::Multiplies => 0,
+            Effect::Moves => credit.moves,
+            Effect::Drains => credit.drains,
+        })
+    }
+
+    pub(crate) fn spend_disk_credit(&self, bytes: u64) {
+        if let Some(DiskCredit { moves, drains }) = &mut self.alarms.lock().disk_credit {
+            (*moves, *drains) = (moves.saturating_sub(bytes), drains.saturating_sub(bytes));
+        }
     }
 
     pub(crate) fn set_full(&self, is_full: bool) {
-        self.alarms.lock().is_peer_full = is_full;
+        self.alarms.lock().disk_credit = is_full.then(DiskCredit::default);
+    }
+
+    pub(crate) fn set_disk_credit(&self, credit: DiskCredit) {
+        self.alarms.lock().disk_credit = Some(credit);
     }
 
     pub(crate) fn set_alarm(&self, alarm: Option<(Arc<str>, Alarm)>) {
@@ -88,6 +104,9 @@ pub(crate) fn exchange(nodes: &Nodes, services: &Services) {
     let pressure = services.runtime().pressure();
     let is_stalled = services.store().is_some_and(|store| store.is_stalled());
     let is_full = pressure.disk() == Space::Full;
+    let credit = services.store().filter(|_| is_full && services.runtime().has_format_17()).map(|store| {
+        DiskCredit { moves: store.room_for(Purpose::Move), drains: store.room_for(Purpose::Drain) }
+    });
     let own = match (pressure.disk(), pressure.memory()) {
         (Space::Low | Space::Full, _) => Some(Alarm::Disk),
         (Space::Enough, is_low) => is_low.then_some(Alarm::Memory),
@@ -101,6 +120,9 @@ pub(crate) fn exchange(nodes: &Nodes, services: &Services) {
         }
         if std::mem::replace(&mut peer.alarms.lock().has_sent_full, is_full) != is_full {
             peer.send(Record::DiskFull(is_full));
+        }
+        if let Some(credit) = credit {
+            peer.send(Record::DiskCredit(credit));
         }
     }
     let others = nodes.node_peers().filter_map(|peer| {

@@ -85,6 +85,7 @@ impl OpenLink {
             Record::Alarm(alarm) => peer.set_alarm(cluster.nodes().names.get(&self.node).cloned().zip(alarm)),
             Record::DiskStalled(is_stalled) => peer.set_stalled(is_stalled),
             Record::DiskFull(is_full) => peer.set_full(is_full),
+            Record::DiskCredit(credit) => peer.set_disk_credit(credit),
             Record::Addresses(addresses) => peer.addresses.lock().received = addresses,
             Record::Digests(digests) => peer.digests.lock().received = Some(digests),
             Record::Group(group, message) => {

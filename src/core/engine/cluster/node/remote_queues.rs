@@ -7,7 +7,7 @@ use crate::cluster::map::Proposal;
 use crate::cluster::transaction::verdict_for;
 use crate::cluster::wire::Record;
 use crate::model::Place;
-use crate::queue::{Flight, Hold, Load, Owner, Placement, QueueCell, RemoteQueues};
+use crate::queue::{Effect, Flight, Hold, Load, Owner, Placement, QueueCell, RemoteQueues};
 use crate::runtime::Runtime;
 use crate::store::{ReplicaVisitor, Store};
 use crate::topology::{Change, VirtualHost};
@@ -79,7 +79,7 @@ impl RemoteQueues for Parts {
         &self,
         node: (&Runtime, Option<&Store>),
         to: (Place, &Load),
-        letter: (u64, bool),
+        letter: (u64, Effect),
         now: Time,
     ) -> Option<Hold> {
         self.cluster.links.departures.hold(&self.cluster.links, node, to, letter, now)

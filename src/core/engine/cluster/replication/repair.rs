@@ -57,8 +57,7 @@ impl Repairer {
         let Some(store) = services.store().filter(|_| not_before.load(Ordering::Acquire) <= now.0) else {
             return;
         };
-        let has_work = store.repairs().has_wanted() || !services.queues().postponed_reads().is_empty();
-        if !has_work || !node.cluster.has_joined() {
+        if !store.repairs().has_wanted() || !node.cluster.has_joined() {
             return;
         }
         not_before.store(u64::MAX, Ordering::Release);
@@ -75,7 +74,7 @@ impl Repairer {
 async fn run_round(node: &Node, store: &Arc<Store>) -> bool {
     let mut by_queue = BTreeMap::<_, Vec<_>>::new();
     store.repairs().wanted().into_iter().for_each(|it| by_queue.entry(it.queue).or_default().push(it));
-    let (queues, mut is_done) = (node.services.queues(), true);
+    let mut is_done = true;
     for (queue, wanted) in by_queue {
         let repair = Repair { node, store, queue, peers: other_replicas(node, queue) };
         is_done &= repair.messages(&wanted).await;
@@ -83,7 +82,6 @@ async fn run_round(node: &Node, store: &Arc<Store>) -> bool {
             is_done &= repair.page(page).await.is_some();
         }
     }
-    run_blocking(|| queues.postponed_reads().resume(queues, store));
     is_done
 }
 

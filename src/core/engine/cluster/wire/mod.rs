@@ -91,6 +91,17 @@ pub(crate) enum Record {
     Refused(ConnectionId, SessionId, Shortage),
     /// Why the sender has refused the publish with this number. Its nack follows. Cluster format 17.
     Shortage(u64, Shortage),
+    /// Sent regularly while the sender's disk is full. Cluster format 17.
+    DiskCredit(DiskCredit),
+}
+
+/// The bytes that letters may still take of a full disk.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DiskCredit {
+    /// For letters with one target.
+    pub(crate) moves: u64,
+    /// For letters that consumers wait for.
+    pub(crate) drains: u64,
 }
 
 /// What a node lacks when it refuses a publish, with the limit in bytes.

@@ -1,11 +1,12 @@
 //! Sends a batch of letters. Each letter is routed first, because its size on disk depends on its targets. A letter for
 //! which this node has no room stays at the front of its lane, with all letters after it.
 
+use super::disk::{Effect, disk_bytes};
 use super::flights::{Flight, Hold, Load, lane_of};
-use super::routing::{Route, is_due_retry, is_retry};
+use super::routing::Route;
 use crate::model::Place;
 use crate::queue::{Placement, QueueCell, Queues, Scratch};
-use crate::store::{SHARE_FROM, with_shared_bodies};
+use crate::store::{KeptBody, SHARE_FROM, with_shared_bodies};
 use fairlead_journal::Claim;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
@@ -16,18 +17,6 @@ use std::sync::Arc;
 
 /// A batch ends after this many copies.
 const MAX_COPIES: usize = 65_536;
-/// The bytes of a dead letter's record besides its message, including its history.
-const RECORD_BYTES: usize = 256;
-
-/// The bytes that a message adds to a journal when it reaches that many queues at once.
-pub(crate) fn disk_bytes(message: &Arc<Message>, queues: usize) -> u64 {
-    let body = Message::view(message).body.len();
-    let record = RECORD_BYTES + message.exchange.len() + message.routing_key.len() + message.head.len();
-    let bodies = if body < SHARE_FROM { queues } else { queues.min(1) };
-    let bytes = record as u64 * queues as u64 + body as u64 * bodies as u64;
-    // The end of a segment stays unused if the next record does not fit there.
-    bytes + bytes / 8
-}
 
 /// The source as which a target queue admits a letter.
 pub(super) fn source_of(cause: Cause, is_kept: bool) -> Source {
@@ -36,11 +25,6 @@ pub(super) fn source_of(cause: Cause, is_kept: bool) -> Source {
         _ if is_kept => Source::KeptTransfer,
         _ => Source::Transfer,
     }
-}
-
-/// Whether a consumer can soon free the space that a letter takes in these targets.
-fn is_awaited(letter: &DeadLetter, route: &Route, targets: &[Arc<QueueCell>]) -> bool {
-    is_due_retry(letter.cause, &route.targets) || targets.iter().any(|it| it.is_awaiting_messages())
 }
 
 /// The room that the letters of a batch have reserved so far.
@@ -60,6 +44,8 @@ struct Planned {
     local: Vec<Arc<QueueCell>>,
     remote: Vec<Arc<QueueCell>>,
     attempt: LetterAttempt,
+    /// The stored body of its original, to which the local copies refer.
+    body: Option<KeptBody>,
 }
 
 impl Queues {
@@ -116,6 +102,15 @@ impl Queues {
         now: Time,
     ) -> Option<Planned> {
         let route = self.route_letter(source, &letter, scratch);
+        // A tenant could otherwise multiply its messages without a bound, by rejecting them again and again.
+        if matches!(letter.cause, Cause::Death(_))
+            && !letter.was_routed
+            && Effect::of(route.targets.len(), &route.targets) == Effect::Multiplies
+            && self.is_quota_full(&source.host, now)
+        {
+            reserved.report.is_blocked = true;
+            return None;
+        }
         let has_no_target = route.targets.is_empty() && letter.reached.is_empty();
         // A due message that no binding wants is unroutable like any publish.
         let waits_for_route = has_no_target && letter.is_kept && letter.cause != Cause::Due;
@@ -130,8 +125,13 @@ impl Queues {
                 Placement::Remote(owner) => places.entry(owner.place).or_default().push(Arc::clone(cell)),
             }
         }
+        let is_shared = !local.is_empty() && Message::view(&letter.message).body.len() >= SHARE_FROM;
+        let body = letter
+            .sequence
+            .filter(|_| is_shared)
+            .and_then(|sequence| source.with_log(|queue, log| log.keep_body(queue, sequence)));
         let remote = self
-            .reserve_disk(&letter, &route, (&local, observers.len()), reserved)
+            .reserve_disk(&letter, &route, (&local, observers.len(), body.is_some()), reserved)
             .and_then(|()| self.reserve_places(&letter, &route, places, (&mut attempt.lanes, reserved), now));
         reserved.report.is_blocked = remote.is_none();
         let remote = remote?;
@@ -146,7 +146,7 @@ impl Queues {
         attempt.flights = remote.len() as u32;
         attempt.reached.extend(remote.iter().map(|cell| cell.id()));
         reserved.copies += local.len() + remote.len();
-        Some(Planned { letter, local, remote, attempt })
+        Some(Planned { letter, local, remote, attempt, body })
     }
 
     /// Claims the disk space of the copies for this node's own queues and for observers.
@@ -154,18 +154,19 @@ impl Queues {
         &self,
         letter: &DeadLetter,
         route: &Route,
-        (local, observers): (&[Arc<QueueCell>], usize),
+        (local, observers, has_body): (&[Arc<QueueCell>], usize, bool),
         reserved: &mut Reserved,
     ) -> Option<()> {
         let (Some(store), Some(claim)) = (&self.store, &mut reserved.claim) else { return Some(()) };
         // A transient letter is written only if it is spilled, which checks for room itself.
         let records =
             |cell: &Arc<QueueCell>| cell.with_log(|_, log| log.records_message(letter.message.persistent));
-        let bytes = disk_bytes(&letter.message, local.len() + observers);
+        let message = &letter.message;
+        let bytes = disk_bytes(message, local.len(), has_body) + disk_bytes(message, observers, false);
+        let purpose = || Effect::of(route.targets.len() + observers, local).purpose(store);
         let fits = bytes == 0
-            || store.letter_room().admits(claim, bytes, || is_awaited(letter, route, local))
+            || purpose().is_some_and(|purpose| claim.add(bytes, purpose))
             || (observers == 0 && !local.iter().any(records));
-        reserved.report.is_retry_stuck |= !fits && is_retry(letter.cause, local);
         fits.then_some(())
     }
 
@@ -182,10 +183,10 @@ impl Queues {
         for (place, mut targets) in places {
             let key = lane_of(place);
             if !reserved.awaited.contains(&key) {
-                let disk = disk_bytes(&letter.message, targets.len());
-                let is_awaited = is_awaited(letter, route, &targets);
+                let disk = disk_bytes(&letter.message, targets.len(), false);
+                let effect = Effect::of(route.targets.len(), &targets);
                 let node = (&*self.runtime, self.store.as_deref());
-                match self.remote.hold(node, (place, &reserved.load), (disk, is_awaited), now) {
+                match self.remote.hold(node, (place, &reserved.load), (disk, effect), now) {
                     None => {
                         reserved.load.add(place, &letter.message, disk);
                         remote.append(&mut targets);
@@ -193,7 +194,7 @@ impl Queues {
                     }
                     Some(Hold::Busy) => return None,
                     Some(Hold::Away) => self.report_away(place, now),
-                    Some(Hold::Disk) => reserved.report.is_retry_stuck |= is_retry(letter.cause, &targets),
+                    Some(Hold::Disk) => {}
                 }
                 reserved.awaited.push(key);
             }
@@ -212,6 +213,9 @@ impl Queues {
         let sources: Vec<Source> =
             plans.iter().map(|it| source_of(it.letter.cause, it.letter.is_kept)).collect();
         with_shared_bodies(|| {
+            for Planned { letter, body, .. } in plans.iter_mut() {
+                body.take().into_iter().for_each(|body| body.lend_to(&letter.message));
+            }
             for (target, indexes) in targets.values() {
                 for run in indexes.chunk_by(|left, right| sources[*left] == sources[*right]) {
                     self.enqueue_in((source, target), (plans, run), sources[run[0]], scratch, now);

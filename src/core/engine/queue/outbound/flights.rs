@@ -5,7 +5,7 @@ use crate::model::Place;
 use crate::queue::{LockedQueue, QueueCell, Queues, Scratch};
 use crate::runtime::counters::Counter;
 use fairlead_kernel::message::Message;
-use fairlead_kernel::queue::{Cause, Departed, LetterAnswer, LetterId, Source};
+use fairlead_kernel::queue::{Cause, LetterAnswer, LetterId, Source};
 use fairlead_kernel::{QueueId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,12 +93,8 @@ impl Queues {
         source: &Arc<QueueCell>,
         scratch: &mut Scratch,
         now: Time,
-        report: impl FnOnce(&mut LockedQueue<'_>) -> Departed,
+        report: impl FnOnce(&mut LockedQueue<'_>) -> u64,
     ) {
-        let departed = source.enter(self, scratch, now, report);
-        self.runtime.counters().add(Counter::DeadLettered, departed.dead_letters);
-        if departed.requeued > 0 {
-            self.report_requeued(source, departed.requeued, now);
-        }
+        self.runtime.counters().add(Counter::DeadLettered, source.enter(self, scratch, now, report));
     }
 }

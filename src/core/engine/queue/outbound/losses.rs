@@ -77,13 +77,4 @@ impl Queues {
             );
         }
     }
-
-    #[cold]
-    pub(super) fn report_requeued(&self, source: &QueueCell, messages: u64, now: Time) {
-        if let Some(withheld) = self.pumps.log_limit.pass(now) {
-            let (queue, vhost) = (&*source.name, &**source.host.name());
-            let text = "rejected messages are requeued: there is no room for them in their retry queue";
-            tracing::warn!(queue, vhost, messages, withheld, "{text}");
-        }
-    }
 }

@@ -5,20 +5,21 @@
 //! After a few batches, or if the letters have to wait, the timer task takes over.
 //!
 //! The pump pauses if it appends records faster than the disk writes them. A million messages that expire at once must
-//! neither exhaust memory nor delay other records. It continues during a disk alarm, because the backlog may be in a retry
-//! queue that no consumer reads, but it leaves the journal's reserve to settlements.
+//! neither exhaust memory nor delay other records.
 //!
 //! - `routing`: the targets of a letter
+//! - `disk`: the disk space that it may use
 //! - `batch`: reserves room for the letters of a batch, and sends them
 //! - `flights`: letters on their way to other nodes
 //! - `losses`: counts and logs the letters that do not arrive
 
 mod batch;
+mod disk;
 mod flights;
 mod losses;
 mod routing;
 
-pub(crate) use batch::disk_bytes;
+pub(crate) use disk::{Effect, disk_bytes};
 pub(crate) use flights::{Flight, Hold, Load};
 
 use super::{Passage, QueueCell, Queues, Scratch, TURN};

@@ -2,7 +2,7 @@
 
 use crate::queue::{QueueCell, Queues, Scratch, WithDeaths};
 use fairlead_kernel::QueueId;
-use fairlead_kernel::message::{DeathReason, Message};
+use fairlead_kernel::message::Message;
 use fairlead_kernel::queue::{Cause, DeadLetter, would_cycle};
 use fairlead_kernel::router::Routable;
 use fairlead_kernel::settings::RESERVED_EXCHANGES;
@@ -16,22 +16,6 @@ pub(super) struct Route {
     pub(super) observers: Vec<QueueId>,
     /// Whether a queue was left out, because the letter would circulate for ever.
     pub(super) has_cycle: bool,
-}
-
-/// Both queues of a retry loop have a dead-letter exchange.
-fn may_be_in_loop(target: &Arc<QueueCell>) -> bool {
-    let topology = target.host.topology();
-    topology.queue(&target.name).is_some_and(|it| it.effective_limits().dead_letter_exchange.is_some())
-}
-
-/// Whether a letter is bound for a retry queue.
-pub(super) fn is_retry(cause: Cause, targets: &[Arc<QueueCell>]) -> bool {
-    cause == Cause::Death(DeathReason::Rejected) && targets.iter().any(may_be_in_loop)
-}
-
-/// Whether a letter comes back from a retry queue.
-pub(super) fn is_due_retry(cause: Cause, targets: &[Arc<QueueCell>]) -> bool {
-    cause == Cause::Death(DeathReason::Expired) && matches!(targets, [target] if may_be_in_loop(target))
 }
 
 impl Queues {

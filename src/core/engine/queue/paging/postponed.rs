@@ -56,10 +56,6 @@ impl PostponedReads {
         self.0.lock().insert((cell.id(), obstacle, slot), (Arc::clone(cell), read));
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
-    }
-
     /// Whether everything that a request asks for waits for a repair already.
     pub(crate) fn contains(&self, cell: &Arc<QueueCell>, request: &ReadRequest) -> bool {
         let all = self.0.lock();

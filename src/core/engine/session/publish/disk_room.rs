@@ -9,13 +9,13 @@ use crate::runtime::counters::Counter;
 use crate::session::caller::Caller;
 use crate::session::publish::batch::Batch;
 use crate::store::{SHARE_FROM, Store};
-use fairlead_journal::{Claim, Reach};
+use fairlead_journal::{Claim, Purpose, with_padding};
 use fairlead_kernel::queue::{DiscardReason, Source};
 use fairlead_kernel::refusal::Bound;
 use fairlead_kernel::session::Publish;
 use fairlead_kernel::settings::Reservation;
 use fairlead_kernel::{MessageView, Refusal};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The bytes of a record besides its message, including its share of a page.
 const RECORD_BYTES: u64 = 128;
@@ -27,9 +27,9 @@ const WIDE_BATCHES: u64 = 4;
 const SMALL_BATCH: u64 = 2 << 20;
 /// A retained value, such as a will, may use the reserve up to this many bytes.
 const SMALL_VALUE: usize = 64 << 10;
-/// A group's leader needs this many times the room of a message, because the other leaders fill the same disks at the same
+/// A replicated message needs room for this many further copies, because other leaders fill the same disks at the same
 /// time. An entry that no follower has room for would hold up its group.
-const LEADERS: u64 = 4;
+const OTHER_LEADERS: u64 = 3;
 
 /// What a connection's batches need of the disk.
 #[derive(Debug, Default)]
@@ -91,17 +91,17 @@ impl DiskRoom {
     ) -> (Claim, Option<Excess>) {
         let (needs, mut claim, room) = (bytes_of_each(batch, lists), store.claim(), store.room());
         let bytes = needs.iter().sum();
-        let reach = if is_protocol_state(batch, lists) {
-            Reach::Reserve
+        let purpose = if is_protocol_state(batch, lists) {
+            Purpose::Release
         } else if bytes <= SMALL_BATCH {
-            Reach::Checkpoint
+            Purpose::SmallGrowth
         } else {
-            Reach::Room
+            Purpose::Growth
         };
         if lists.assignments.len() > needs.len() {
             self.widest_batch = self.widest_batch.max(bytes);
         }
-        let Some(first) = needs.iter().position(|bytes| *bytes > 0 && !claim.add(*bytes, reach)) else {
+        let Some(first) = needs.iter().position(|bytes| *bytes > 0 && !claim.add(*bytes, purpose)) else {
             return (claim, None);
         };
         // Later messages must not overtake a refused one.
@@ -163,20 +163,25 @@ fn bytes_of_each(batch: &Batch<'_, '_>, lists: &BatchScratch) -> Vec<u64> {
     };
     let by_persistence: Vec<[bool; 2]> = lists.groups.iter().map(|group| records(&group.cell)).collect();
     let (mut needs, mut shared_bodies) = (vec![0; batch.publishes.len()], BTreeSet::new());
+    let mut in_groups = BTreeMap::new();
     for assignment in &lists.assignments {
         let (queue, message) = (assignment.group as usize, batch.entry(assignment.publish).message);
         if by_persistence[queue][usize::from(message.persistent)] {
-            let cell = &lists.groups[queue].cell;
-            let group = group_of(cell.id());
+            let group = group_of(lists.groups[queue].cell.id());
             let is_shared = message.shared.is_some() && (group.is_some() || message.body.len() >= SHARE_FROM);
             let bytes =
                 record_bytes(&message, !is_shared || shared_bodies.insert((assignment.publish, group)));
-            let is_led_here = group.is_some() && cell.is_local();
-            // The end of a segment stays unused if the next record does not fit there.
-            needs[assignment.publish as usize] +=
-                if is_led_here { LEADERS * bytes } else { bytes + bytes / 8 };
+            needs[assignment.publish as usize] += with_padding(bytes);
+            if let Some(group) = group {
+                *in_groups.entry((assignment.publish as usize, group)).or_insert(0) += bytes;
+            }
         }
     }
+    // The publisher's node allows for the last leader, which decides after the other groups have stored their copies. So
+    // that leader does not refuse what the others have accepted.
+    let mut largest = vec![0; needs.len()];
+    in_groups.into_iter().for_each(|((publish, _), bytes)| largest[publish] = bytes.max(largest[publish]));
+    needs.iter_mut().zip(largest).for_each(|(need, bytes)| *need += OTHER_LEADERS * bytes);
     needs
 }
 

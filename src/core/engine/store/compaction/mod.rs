@@ -16,7 +16,7 @@ use crate::store::records::entries::Page;
 use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
 use bytes::Bytes;
 use contents::{Owner, SegmentContents};
-use fairlead_journal::{Kind, Part, ReadError, SegmentId, Space, StreamId};
+use fairlead_journal::{Claim, Kind, Part, Purpose, ReadError, SegmentId, Space, StreamId, with_padding};
 use fairlead_kernel::queue::{Queue, SavedEntry};
 use fairlead_kernel::{Sequence, Time};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -43,6 +43,8 @@ struct Bodies {
     from: Range<u64>,
     /// New positions of copied bodies, by their old ones.
     copied: HashMap<Box<[u64]>, Box<[u64]>>,
+    /// The room for the others. A compaction that dead letters have left no room to finish would free nothing.
+    claim: Claim,
 }
 
 /// A message that is to be copied, with its body.
@@ -74,7 +76,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
     ) -> Result<(), ReadError> {
         if store.space() != Space::Enough {
             measurement::measure(store, self.state, segment)?;
-            if !store.journal.victims().contains(&segment) || !store.has_room_to_copy(segment) {
+            if !store.journal.victims().contains(&segment) || store.claim_copies(segment).is_none() {
                 store.schedules.lock().compaction.copied.remove(&segment);
                 return Ok(());
             }
@@ -86,7 +88,8 @@ impl<'a, L: LiveState> Compactor<'a, L> {
     pub(super) fn compact(&self, store: &Store, segment: SegmentId, now: Time) -> Result<(), ReadError> {
         let Some(range) = store.journal.range_of(segment) else { return Ok(()) };
         let SegmentContents { queues, messages, pages } = SegmentContents::collect(self.state, &range);
-        let mut bodies = Bodies { from: range, copied: HashMap::new() };
+        let claim = store.claim_copies(segment).unwrap_or_else(|| store.claim());
+        let mut bodies = Bodies { from: range, copied: HashMap::new(), claim };
         let (mut owners, mut failed) = (messages.iter(), Ok(()));
         // The messages are close together, so many are read at once.
         store.visit_messages(messages.keys().copied(), |_, read| {
@@ -192,11 +195,11 @@ impl Store {
             }
             now.since(*since) >= EMPTYING_FOR || self.journal.space() != Space::Enough
         };
-        victims.into_iter().find(|it| stays(it) && self.has_room_to_copy(*it) && copied.insert(*it))
+        victims.into_iter().find(|it| stays(it) && self.claim_copies(*it).is_some() && copied.insert(*it))
     }
 
-    fn has_room_to_copy(&self, segment: SegmentId) -> bool {
-        self.claim_with_reserve(self.journal.live_bytes_of(segment)).is_some()
+    fn claim_copies(&self, segment: SegmentId) -> Option<Claim> {
+        self.claim_with_reserve(self.journal.live_bytes_of(segment))
     }
 
     /// Copy a message of a page. The copy has the entry's sequence, by which a salvage finds it without the page.
@@ -236,7 +239,9 @@ impl Store {
             return (self.append_live(stream, kind, &[Part::Slice(&payload)]), at);
         }
         // A body in parts is copied as a whole, so it can be much larger than the segment.
-        let Some(_claim) = self.claim_with_reserve(length as u64) else { return (0, Box::default()) };
+        if !bodies.claim.cover(with_padding(length as u64), Purpose::Release) {
+            return (0, Box::default());
+        }
         let parts: Box<[u64]> = if length > WHOLE_BODY {
             body.iter().map(|part| self.append_live(stream, kind::BODY, &[Part::Shared(part)])).collect()
         } else {
@@ -250,6 +255,7 @@ impl Store {
             pieces.extend(body.iter().map(Part::Shared));
         }
         let to = self.append_live(stream, kind, &pieces);
+        bodies.claim.spend(with_padding((length + payload.len()) as u64));
         if length >= SHARE_FROM && to != 0 {
             let at = if parts.is_empty() { [to].into() } else { parts.clone() };
             bodies.copied.insert(before.into(), at);

@@ -109,7 +109,8 @@ fn put_message(
 ) -> Option<bool> {
     let mut result = Ok(());
     store.visit_messages([entry.position], |_, read| {
-        result = read.map(|(message, body)| put_with_length(out, |out| message.encode_whole(out, body)));
+        result = read
+            .map(|(message, body)| put_with_length(out, |out| message.encode_whole(out, Sequence(0), body)));
     });
     let Err(error) = result else { return Some(true) };
     let from_memory = with_queue(state, queue, |queue, _| {

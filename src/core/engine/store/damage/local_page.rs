@@ -8,7 +8,6 @@ use super::exchange::{DamagedPage, NewPage};
 use super::search::FoundMessages;
 use crate::store::live_state::LiveState;
 use crate::store::reading::WholeMessage;
-use crate::store::records::message::BodyAt;
 use fairlead_journal::{Position, ReadError};
 use fairlead_kernel::queue::SavedEntry;
 use fairlead_kernel::{QueueId, Sequence, Time};
@@ -34,10 +33,8 @@ impl<L: LiveState> Examiner<'_, L> {
         }
         let (mut new, mut repaired) = (NewPage::new(store, &damaged), Vec::new());
         self.visit_intact(entries.iter().map(|entry| entry.position), |index, (message, body)| {
-            let sequence = entries[index].sequence;
-            let mut encoded = message.moved(sequence, 0, BodyAt::Here);
-            encoded.extend_from_slice(message.body());
-            body.iter().for_each(|part| encoded.extend_from_slice(part));
+            let (sequence, mut encoded) = (entries[index].sequence, Vec::new());
+            message.encode_whole(&mut encoded, sequence, body);
             new.add(sequence, Some(&encoded));
             repaired.push(sequence);
             self.state.keep_pace_with_disk();
@@ -65,7 +62,8 @@ impl<L: LiveState> Examiner<'_, L> {
         end: u64,
     ) -> Option<Vec<SavedEntry>> {
         let (store, page) = (self.store, &damaged.page);
-        let segments = page.stored.iter().filter_map(|(at, _)| store.journal.range_around(Position(*at)));
+        let segments = page.stored.iter().filter_map(|(at, _)| store.journal.segment_of(Position(*at)));
+        let segments = segments.filter_map(|segment| store.journal.range_of(segment));
         let found = FoundMessages::in_segments(store, *id, &Vec::from_iter(segments), end).ok()?;
         let found = Vec::from_iter(found.messages.range(page.first..=page.last));
         // A record has the due time of its publish, but neither that of a retry nor the end of the delay.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use fairlead_cluster_api::replication::{
     Applied, Entry, EntryId, GroupId, Membership, OnDisk, Payload, ReplicaId, StoredLog, Vote,
 };
-use fairlead_journal::{Kind, Need, Part, Position, Record, StreamId};
+use fairlead_journal::{Kind, Part, Position, Record, StreamId};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
@@ -326,7 +326,7 @@ impl GroupLog {
 
     /// Returns a position that never becomes durable if the journal takes no more records.
     fn put(&self, kind: Kind, parts: &[Part<'_>]) -> Position {
-        let record = Record { stream: self.stream, kind, live: false, need: Need::Essential };
+        let record = Record { stream: self.stream, kind, live: false };
         self.store.journal.append(record, parts).unwrap_or(Position(u64::MAX))
     }
 

@@ -14,7 +14,7 @@ use crate::store::records::entries::{decode_page, encode_page};
 use crate::store::records::message::{BodyAt, StoredMessage};
 use crate::store::{Log, Store, message_records};
 use bytes::Bytes;
-use fairlead_journal::{KeptSegments, Position, ReadError, Space};
+use fairlead_journal::{KeptSegments, Position, Purpose, ReadError, with_padding};
 use fairlead_kernel::command::Command;
 use fairlead_kernel::queue::{IdChange, OriginChange, Queue, SavedEntry, SavedMessage, StreamChange};
 use fairlead_kernel::{QueueId, Sequence};
@@ -106,7 +106,7 @@ impl SnapshotWriter {
 
     /// The next chunk, or `None` after the last. This blocks.
     pub(crate) fn next_chunk(&mut self) -> Result<Option<Bytes>, TransferError> {
-        if self.store.space() == Space::Full {
+        if self.store.room_for(Purpose::Move) == 0 {
             return Err("the sender's disk is full, and it reclaims no space during a transfer".into());
         }
         let mut out = Vec::new();
@@ -156,7 +156,7 @@ impl SnapshotWriter {
         put_with_length(out, |out| out.extend(encode_page(&entries, &HashMap::new())));
         let mut result = Ok(true);
         self.store.visit_messages(positions, |_, read| match read {
-            Ok((message, body)) => put_with_length(out, |out| message.encode_whole(out, body)),
+            Ok((message, body)) => put_with_length(out, |out| message.encode_whole(out, Sequence(0), body)),
             Err(error) => result = Err(error.into()),
         });
         result
@@ -221,12 +221,10 @@ impl SnapshotReader {
     pub(crate) fn receive(&mut self, mut chunk: &[u8], runtime: &Runtime) -> Result<Position, TransferError> {
         // A snapshot that is shorter than a chunk ends at once, and may be what frees the disk.
         let is_short = self.state.is_none() && chunk.len() < CHUNK_BYTES;
-        let claim = self.store.claim_with_reserve(chunk.len() as u64);
-        self.lacks_room = if is_short {
-            claim.is_none() && chunk.len() > TINY_BYTES
-        } else {
-            claim.is_none() || self.store.space() == Space::Full
-        };
+        let (mut claim, purpose) =
+            (self.store.claim(), if is_short { Purpose::Release } else { Purpose::Move });
+        self.lacks_room =
+            !claim.add(with_padding(chunk.len() as u64), purpose) && (!is_short || chunk.len() > TINY_BYTES);
         if self.lacks_room {
             return Err("the receiver's disk is full".into());
         }

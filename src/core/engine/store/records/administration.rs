@@ -6,7 +6,7 @@
 
 use crate::model::{AdministeredChange, AdministeredState, decode, encode_named};
 use crate::store::{ADMINISTERED, Store, kind};
-use fairlead_journal::{Need, Part, Rejected};
+use fairlead_journal::{Part, Rejected};
 use std::sync::atomic::Ordering;
 
 /// Most records in one part of a checkpoint.
@@ -16,12 +16,7 @@ impl Store {
     /// Record a change that is about to come into force.
     pub(crate) fn record_administered(&self, record: &AdministeredChange) {
         let payload = encode_named(record);
-        let record = fairlead_journal::Record {
-            stream: ADMINISTERED,
-            kind: kind::ADMINISTERED,
-            live: false,
-            need: Need::Essential,
-        };
+        let record = fairlead_journal::Record { stream: ADMINISTERED, kind: kind::ADMINISTERED, live: false };
         let position = self.append_record(record, &[Part::Slice(&payload)]);
         self.changed.fetch_max(position.map_or(u64::MAX, |position| position.0), Ordering::Release);
     }

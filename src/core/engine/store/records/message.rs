@@ -255,9 +255,10 @@ impl<'a> StoredMessage<'a> {
     }
 
     /// Encodes the message with its body. `segments` has the body if that is in parts.
-    pub(crate) fn encode_whole(&self, out: &mut Vec<u8>, segments: &[Bytes]) {
+    pub(crate) fn encode_whole(&self, out: &mut Vec<u8>, sequence: Sequence, segments: &[Bytes]) {
         let start = out.len();
         encode_whole(out, &self.entry(segments));
+        out[start..start + 8].copy_from_slice(&sequence.0.to_le_bytes());
         out[start + FLAGS_AT] |= u8::from(self.is_lost) * LOST;
     }
 

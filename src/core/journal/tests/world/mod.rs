@@ -13,8 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fairlead_journal::backend::simulated::{Disk, Faults, Random};
 use fairlead_journal::{
-    Error, Events, Journal, Kind, Need, Opened, Options, Part, Position, Record, Refused, Space, Step,
-    StreamId,
+    Error, Events, Journal, Kind, Opened, Options, Part, Position, Record, Refused, Space, Step, StreamId,
 };
 
 use owner::{ITEM, MOVED, Operation, Owner, SETTLED};
@@ -28,7 +27,6 @@ pub fn options() -> Options {
         record_most: 3 << 10,
         batch_bytes: 2 << 10,
         share_from: 256,
-        pending_most: 1 << 20,
         spares_most: 2,
         spare_for: Duration::ZERO,
         keep_free: 0,
@@ -166,10 +164,10 @@ impl World {
         Ok(())
     }
 
-    pub fn append(&mut self, stream: u64, kind: Kind, payload: Vec<u8>, need: Need) -> Option<u64> {
+    pub fn append(&mut self, stream: u64, kind: Kind, payload: Vec<u8>) -> Option<u64> {
         let journal = self.opened.as_ref()?.journal.clone();
         let live = kind != SETTLED;
-        let record = Record { stream: StreamId(stream), kind, live, need };
+        let record = Record { stream: StreamId(stream), kind, live };
         let shared = Bytes::from(payload.clone());
         let middle = payload.len() / 3;
         let (first, second) = (&payload[..middle], shared.slice(middle..));
@@ -181,11 +179,7 @@ impl World {
                 self.history.push(operation);
                 Some(position.0)
             }
-            Err(Refused::Full) => {
-                self.refused += 1;
-                None
-            }
-            Err(Refused::Busy { .. } | Refused::Failed) => None,
+            Err(Refused::Failed) => None,
             Err(refused) => panic!("not expected: {refused}"),
         }
     }
@@ -208,7 +202,11 @@ impl World {
         };
         let fill = self.random.below(256) as u8;
         let payload = (0..length).map(|index| (index as u8).wrapping_mul(31) ^ fill).collect();
-        self.append(stream, ITEM, payload, Need::Refusable)
+        if self.opened.as_ref()?.journal.space() == Space::Full {
+            self.refused += 1;
+            return None;
+        }
+        self.append(stream, ITEM, payload)
     }
 
     /// Settle a live item: the oldest, or any.
@@ -221,7 +219,7 @@ impl World {
         let nth = if self.random.one_in(4) { self.random.below(count) } else { 0 };
         let item = self.owner.live.get(&stream).and_then(|live| live.iter().nth(nth as usize).copied());
         let Some(item) = item else { return };
-        if self.append(stream, SETTLED, item.to_le_bytes().to_vec(), Need::Essential).is_some() {
+        if self.append(stream, SETTLED, item.to_le_bytes().to_vec()).is_some() {
             self.release(item);
         }
     }
@@ -273,7 +271,8 @@ impl World {
             let mut live = journal.live_counts();
             items.iter().for_each(|item| live.add(Position(*item), 1));
             let bytes: Vec<u8> = items.iter().flat_map(|item| item.to_le_bytes()).collect();
-            if checkpoint.stream(StreamId(stream), from, &live, bytes.chunks(64)).is_err() {
+            if checkpoint.stream(StreamId(stream), from, &live, bytes.chunks(64).map(<[u8]>::to_vec)).is_err()
+            {
                 return Ok(());
             }
             written.push((stream, from.0));
@@ -324,7 +323,7 @@ impl World {
             if moved.len() > options().record_most {
                 continue;
             }
-            if self.append(stream, MOVED, moved, Need::Essential).is_some() {
+            if self.append(stream, MOVED, moved).is_some() {
                 self.release(position);
             }
         }

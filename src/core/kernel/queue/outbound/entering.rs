@@ -110,9 +110,9 @@ impl Queue {
             Letter { needs_mark: true, ..self.begin_leaving(entry_index, self.cause_of(reason), turn) };
         // A new leader may find the entry ready and deliver it after later messages, which only a redelivery may do.
         if turn.log.is_handed_over() {
-            let sequence = self.state.contents.at(entry_index).sequence;
+            let Entry { sequence, delivery_count: failures, .. } = *self.state.contents.at(entry_index);
             let mark = turn.effects.allowance.marks_letters.then(|| letter.mark()).flatten();
-            self.commit(&mark.unwrap_or(Command::Redeliver { sequence, failures: letter.failures }), turn);
+            self.commit(&mark.unwrap_or(Command::Redeliver { sequence, failures }), turn);
         }
         self.outbound.push(letter);
     }
@@ -137,11 +137,7 @@ impl Queue {
         self.state.has_too_many_letters = self.letters() + 1 >= turn.effects.allowance.max_letters;
         self.counters.dead_lettered += u64::from(cause != Cause::Due);
         self.state.contents.mark_leaving(entry_index);
-        let entry = self.state.contents.at(entry_index);
-        Letter {
-            failures: entry.delivery_count,
-            ..Letter::new(Content::Entry(entry.sequence), cause, turn.now)
-        }
+        Letter::new(Content::Entry(self.state.contents.at(entry_index).sequence), cause, turn.now)
     }
 
     /// Dead-letters a publish that the queue has refused.

@@ -24,8 +24,6 @@ pub(crate) struct Letter {
     pub(super) content: Content,
     pub(super) cause: Cause,
     pub(super) died: Time,
-    /// The failed deliveries of its entry, whose own count may be replaced by a mark.
-    pub(super) failures: u16,
     /// Whether a restart would make the entry an ordinary message again.
     pub(super) needs_mark: bool,
     pub(super) was_routed: bool,
@@ -43,8 +41,6 @@ pub(crate) struct Waiting {
     pause: u64,
     /// Whether the pause ends when the store has read messages.
     pub(super) is_reading: bool,
-    /// Since when a lack of disk space has held up every attempt.
-    pub(super) lacks_disk_since: Option<Time>,
 }
 
 #[derive(Debug, Default)]
@@ -64,8 +60,7 @@ pub(super) struct List {
 
 impl Letter {
     pub(super) fn new(content: Content, cause: Cause, died: Time) -> Letter {
-        let reached = Vec::new();
-        Letter { content, cause, died, failures: 0, needs_mark: false, was_routed: false, open: 0, reached }
+        Letter { content, cause, died, needs_mark: false, was_routed: false, open: 0, reached: Vec::new() }
     }
 
     pub(super) fn sequence(&self) -> Option<Sequence> {
@@ -112,7 +107,7 @@ impl Waiting {
 
     /// Notes that letters leave the lane, so that its next pause is the shortest.
     pub(super) fn note_progress(&mut self) {
-        (self.pause, self.lacks_disk_since) = (0, None);
+        self.pause = 0;
     }
 }
 

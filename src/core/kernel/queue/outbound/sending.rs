@@ -4,7 +4,7 @@ use super::list::{Content, Letter};
 use super::{Cause, DeadLetter, Lane, LetterId};
 use crate::command::{Command, CommandLog, DropReason, SequenceRange, count_of, push_sequence};
 use crate::ids::{QueueId, Sequence, Time};
-use crate::message::{DeathReason, Message};
+use crate::message::Message;
 use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::entries::entry::{LEAVING, LOADED};
 use crate::queue::read_ahead::FETCH_COST;
@@ -12,8 +12,6 @@ use crate::queue::{DiscardReason, Queue, SharedWindows, Turn};
 
 /// The bytes of bodies in one batch. Its last letter may exceed this.
 const BATCH_BYTES: usize = 2 << 20;
-/// Milliseconds without disk space after which rejected messages return. This is also the pause between their deliveries.
-const RETURN_AFTER: u64 = 10_000;
 
 /// The next letters of one lane. Pass the result of their attempts to [`Queue::end_attempts`].
 #[derive(Debug)]
@@ -50,9 +48,6 @@ pub struct BatchReport {
     pub unsent: Vec<LetterId>,
     /// Whether the first of those has to wait, and does not merely belong to the next batch.
     pub is_blocked: bool,
-    /// Whether a rejected message lacks the disk space to enter a retry queue. If a whole backlog waited for that, its
-    /// consumers would have nothing to acknowledge, and nothing would free space.
-    pub is_retry_stuck: bool,
 }
 
 /// How a flight has ended.
@@ -66,21 +61,13 @@ pub enum LetterAnswer {
     Unsent(u64),
 }
 
-/// What the end of attempts or of flights has done.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Departed {
-    /// The dead letters that have left after they were sent to at least one queue.
-    pub dead_letters: u64,
-    /// The rejected messages that are ready again, because their retry queue had no disk space.
-    pub requeued: u64,
-}
-
 /// The entries whose letters have ended in one step.
 #[derive(Default)]
 struct Ended {
     dropped: Vec<(DropReason, Vec<SequenceRange>)>,
     returned: Vec<Sequence>,
-    counts: Departed,
+    /// The dead letters that have left after they were sent to at least one queue.
+    dead_letters: u64,
 }
 
 impl Queue {
@@ -194,14 +181,15 @@ impl Queue {
         bytes > 0
     }
 
-    /// Ends the attempts of a batch from [`Queue::take_letters`].
+    /// Ends the attempts of a batch from [`Queue::take_letters`]. Returns the number of dead letters that have left after
+    /// they were sent to at least one queue.
     pub fn end_attempts<L: CommandLog, W: SharedWindows>(
         &mut self,
         lane: Lane,
         report: BatchReport,
         turn: &mut Turn<'_, L, W>,
-    ) -> Departed {
-        let BatchReport { attempts, unsent, is_blocked, is_retry_stuck } = report;
+    ) -> u64 {
+        let BatchReport { attempts, unsent, is_blocked } = report;
         let (mut ended, now) = (Ended::default(), turn.now);
         let has_moved = attempts.iter().any(|attempt| !attempt.lanes.contains(&lane));
         for LetterAttempt { id, is_routed, reached, flights, lanes } in attempts {
@@ -225,22 +213,16 @@ impl Queue {
             if is_blocked || lane == Lane::Refused || (!has_moved && waiting.due <= now) {
                 waiting.wait_longer(now);
             }
-            let since = is_retry_stuck.then(|| waiting.lacks_disk_since.unwrap_or(now));
-            let has_waited = |since: &Time| since.after_milliseconds(RETURN_AFTER) <= now;
-            waiting.lacks_disk_since = since.filter(|it| !has_waited(it));
-            if since.is_some_and(|it| has_waited(&it)) {
-                self.return_rejected(lane, &mut ended, turn);
-            }
         }
         self.finish_letters(ended, turn)
     }
 
-    /// Ends the flights of letters. Each has the targets that have answered.
+    /// Ends the flights of letters. Each has the targets that have answered. The result is that of [`Queue::end_attempts`].
     pub fn letters_answered<'a, L: CommandLog, W: SharedWindows>(
         &mut self,
         answers: impl IntoIterator<Item = (LetterId, &'a [QueueId], LetterAnswer)>,
         turn: &mut Turn<'_, L, W>,
-    ) -> Departed {
+    ) -> u64 {
         let mut ended = Ended::default();
         for (id, targets, answer) in answers {
             let lane = match answer {
@@ -300,40 +282,13 @@ impl Queue {
         let Some(letter) = list.remove(id) else { return };
         list.lanes.get_mut(&Lane::Refused).into_iter().for_each(|waiting| waiting.note_progress());
         let is_death = matches!(letter.cause, Cause::Death(_) | Cause::Alternate(_));
-        ended.counts.dead_letters += u64::from(is_death && !letter.reached.is_empty());
+        ended.dead_letters += u64::from(is_death && !letter.reached.is_empty());
         let Some((entry_index, sequence)) = entry_index.zip(letter.sequence()) else { return };
         // The entry paces the queue again until the log has removed it.
         contents.end_setting_aside(entry_index);
         match ended.dropped.last_mut() {
             Some((reason, ids)) if *reason == letter.cause.into() => push_sequence(ids, sequence),
             _ => ended.dropped.push((letter.cause.into(), vec![SequenceRange::one(sequence)])),
-        }
-    }
-
-    /// Takes the rejected messages that no target has out of a lane. A group or a key may have moved on to later messages.
-    fn return_rejected<L: CommandLog, W>(
-        &mut self,
-        lane: Lane,
-        ended: &mut Ended,
-        turn: &mut Turn<'_, L, W>,
-    ) {
-        let may_return = !self.discipline.has_groups() && self.discipline.keys().is_none() && !self.is_gone();
-        let Some(list) = self.outbound.list_mut().filter(|_| may_return) else { return };
-        let ids: Vec<_> = list.lanes.get(&lane).into_iter().flat_map(|it| it.in_order()).collect();
-        let is_unsent =
-            |it: &Letter| it.cause == Cause::Death(DeathReason::Rejected) && it.reached.is_empty();
-        let mut returned = Vec::new();
-        for id in ids {
-            if list.letters.get(&id).is_some_and(is_unsent) {
-                returned.extend(list.remove(id).and_then(|it| Some((it.sequence()?, it.failures))));
-            }
-        }
-        ended.counts.requeued = returned.len() as u64;
-        for (sequence, failures) in returned {
-            // A replicated log applies the command later, and a consumer may get the message before that.
-            self.state.redeliver(sequence, failures);
-            self.commit(&Command::Redeliver { sequence, failures }, turn);
-            ended.returned.push(sequence);
         }
     }
 
@@ -354,10 +309,10 @@ impl Queue {
         &mut self,
         ended: Ended,
         turn: &mut Turn<'_, L, W>,
-    ) -> Departed {
+    ) -> u64 {
         self.outbound.free_if_empty();
         if self.is_gone() {
-            return ended.counts;
+            return ended.dead_letters;
         }
         self.count_letters(turn);
         let contents = &mut self.state.contents;
@@ -371,6 +326,6 @@ impl Queue {
         // Expired entries may have waited for these letters, and consumers for the entries after them.
         self.dispatch(turn);
         self.finish(turn);
-        ended.counts
+        ended.dead_letters
     }
 }

@@ -6,11 +6,12 @@ use super::Departure;
 use crate::cluster::link::nodes::Nodes;
 use crate::cluster::link::peer::{Peer, Unconfirmed};
 use crate::model::Place;
+use crate::queue::Effect;
 use crate::runtime::MemoryAccount;
 use crate::store::Store;
-use fairlead_journal::Space;
 use fairlead_kernel::Time;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// A place is stalled if it answers none of its transfers for this many milliseconds.
 const STALLED_AFTER: u64 = 1000;
@@ -28,39 +29,37 @@ pub(super) struct Disk<'a> {
     pub(super) nodes: &'a Nodes,
 }
 
-impl Disk<'_> {
-    /// Whether a place has room for `bytes`, after `earlier` ones that are not in flight yet.
-    pub(super) fn has_room(self, place: Place, (earlier, bytes): (u64, u64), is_awaited: bool) -> bool {
-        let is_for_group = matches!(place, Place::Group(_));
-        let here = self.store.filter(|_| is_for_group);
-        let peers = self.nodes.node_peers().filter(|peer| is_for_group || peer.place == place);
-        let (full_peers, all_peers) =
-            peers.fold((0, 0), |(full, all), it| (full + u32::from(it.is_full()), all + 1));
-        // Stopping at the first full disk leaves the replicas some slack, because their journals are not quite the same.
-        let is_full = here.is_some_and(|it| it.space() == Space::Full) || full_peers > 0;
-        // An awaited letter goes on if this node's disk is about as full, because its room then says how much the others have.
-        // It also does if the group has a majority without the full disk.
-        let has_way =
-            |store: &Store| store.letter_room().is_nearly_full() || (full_peers == 1 && all_peers > 1);
-        let is_held = is_full && !(is_awaited && here.is_some_and(has_way));
-        let needed = DISK_SHARES * (self.in_flight.bytes() + earlier) + bytes;
-        // The leader claims the room when the transfer arrives.
-        !is_held
-            && here.is_none_or(|store| store.letter_room().admits(&mut store.claim(), needed, || is_awaited))
+impl<'a> Disk<'a> {
+    /// The other nodes that store what a place gets.
+    fn peers(self, place: Place) -> impl Iterator<Item = &'a Arc<Peer>> {
+        self.nodes.node_peers().filter(move |peer| matches!(place, Place::Group(_)) || peer.place == place)
     }
 
-    /// Counts a transfer as in flight.
+    /// Whether a place has room for `bytes`, after `earlier` ones that are not in flight yet.
+    pub(super) fn has_room(self, place: Place, (earlier, bytes): (u64, u64), effect: Effect) -> bool {
+        let needed = DISK_SHARES * (self.in_flight.bytes() + earlier) + bytes;
+        let here = self.store.filter(|_| matches!(place, Place::Group(_)));
+        let own_room = here.map(|store| effect.purpose(store).map_or(0, |purpose| store.room_for(purpose)));
+        let rooms = own_room.into_iter().chain(self.peers(place).map(|peer| peer.disk_room(effect)));
+        let (short, all) =
+            rooms.fold((0, 0), |(short, all), room| (short + u32::from(room < needed), all + 1));
+        // A replica that is left behind needs a snapshot. That is worth it only if consumers would otherwise wait.
+        short == 0 || (effect == Effect::Drains && short == 1 && all > 2)
+    }
+
+    /// Counts a transfer as in flight. Its leader claims the room when it arrives.
     pub(super) fn charge(self, departure: &mut Departure) {
+        let bytes = departure.disk_bytes();
+        self.peers(departure.place).for_each(|peer| peer.spend_disk_credit(DISK_SHARES * bytes));
         if matches!(departure.place, Place::Group(_)) {
-            let bytes = departure.disk_bytes().next_multiple_of(LEAST_CHARGE);
-            departure.in_flight.set(self.in_flight, bytes);
+            departure.in_flight.set(self.in_flight, bytes.next_multiple_of(LEAST_CHARGE));
         }
     }
 
     /// Returns false if a transfer has to wait for space. A letter has found its room before it came here.
     fn admits(self, departure: &mut Departure) -> bool {
-        let fits =
-            departure.is_letter() || self.has_room(departure.place, (0, departure.disk_bytes()), false);
+        let fits = departure.is_letter()
+            || self.has_room(departure.place, (0, departure.disk_bytes()), Effect::Multiplies);
         if fits {
             self.charge(departure);
         }

@@ -12,7 +12,7 @@ use super::{Fate, Links};
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::{Record, time_left};
 use crate::model::Place;
-use crate::queue::{Flight, Hold, Load, QueueCell, disk_bytes};
+use crate::queue::{Effect, Flight, Hold, Load, QueueCell, disk_bytes};
 use crate::runtime::{Charge, Holder, MemoryAccount, MemoryLevel, Runtime, budget};
 use crate::services::Services;
 use crate::store::Store;
@@ -73,7 +73,7 @@ impl Departure {
     }
 
     fn disk_bytes(&self) -> u64 {
-        disk_bytes(&self.message, self.targets.len())
+        disk_bytes(&self.message, self.targets.len(), false)
     }
 
     fn is_oversized(&self) -> bool {
@@ -170,7 +170,7 @@ impl Departures {
         links: &Links,
         (runtime, store): (&Runtime, Option<&Store>),
         (place, load): (Place, &Load),
-        (disk_bytes, is_awaited): (u64, bool),
+        (disk_bytes, effect): (u64, Effect),
         now: Time,
     ) -> Option<Hold> {
         let (nodes, memory) = (links.nodes(), runtime.memory());
@@ -187,7 +187,7 @@ impl Departures {
             && (all < share || (own == 0 && memory.process().level() < MemoryLevel::High));
         if !has_memory {
             Some(if is_stalled { Hold::Away } else { Hold::Busy })
-        } else if self.disk(store, &nodes).has_room(place, (load.disk_bytes, disk_bytes), is_awaited) {
+        } else if self.disk(store, &nodes).has_room(place, (load.disk_bytes, disk_bytes), effect) {
             None
         } else {
             Some(Hold::Disk)
