@@ -174,15 +174,15 @@ impl TopologyRequest {
             (Refusal::InUse(..), _, Some(figures)) => {
                 unmet("unused", counted(figures.consumers.load(Ordering::Relaxed), "consumer"))
             }
-            (Refusal::NotEmpty(_), Request::DeleteQueue { if_drained: true, .. }, Some(figures)) => {
-                match figures.depth.get().messages {
-                    0 => unmet("drained", "an open transaction".to_owned()),
-                    messages => unmet("drained", counted(messages, "message")),
+            (Refusal::NotEmpty(_), request, Some(figures)) => {
+                let (condition, ignored) = match request {
+                    Request::DeleteQueue { if_drained: true, .. } => ("drained", 0),
+                    _ => ("empty", figures.unsettled.load(Ordering::Relaxed)),
+                };
+                match figures.depth.get().messages.saturating_sub(ignored) {
+                    0 => unmet(condition, "an open transaction".to_owned()),
+                    messages => unmet(condition, counted(messages, "message")),
                 }
-            }
-            (Refusal::NotEmpty(_), _, Some(figures)) => {
-                let unsettled = figures.unsettled.load(Ordering::Relaxed);
-                unmet("empty", counted(figures.depth.get().messages.saturating_sub(unsettled), "message"))
             }
             (refusal, ..) => Fault::Refused { what, name, refusal: Box::new(refusal) },
         }

@@ -212,7 +212,7 @@ impl Queues {
         let deleted = cell.enter(self, scratch, now, |q| {
             held = q.queue.depth().messages;
             if (conditions.drained && q.queue.state().holds_anything())
-                || q.queue.state().deletable() > at_most
+                || q.queue.state().census().total() > at_most
             {
                 return Err(Refusal::NotEmpty(cell.name.to_string()).into());
             }

@@ -92,6 +92,7 @@ pub use paging::eviction::Activity;
 pub use reports::{GROUPS_TOLD, GroupState};
 pub use state::State;
 pub use state::backlog::Backlog;
+pub use state::census::Census;
 pub use state::transactions::Part;
 pub use steps::modify::{MAX_ANNOTATION_BYTES, Modification};
 pub use steps::selection::Moving;

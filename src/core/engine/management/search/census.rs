@@ -1,6 +1,6 @@
 //! Counts the messages of a queue at one instant, so that a later action can be limited to them.
 
-use fairlead_kernel::queue::{Cursor, Queue};
+use fairlead_kernel::queue::{self, Cursor, Queue};
 use serde::{Deserialize, Serialize};
 
 /// The most runs in [`Census::held`]. Half of them are reserved for the 256 priority levels.
@@ -25,13 +25,9 @@ pub struct Census {
 
 impl Census {
     pub(super) fn take(queue: &Queue) -> Box<Census> {
-        Box::new(Census {
-            held: queue.contents().held_runs(MAX_HELD_RUNS / 2),
-            unacknowledged: queue.unsettled().messages,
-            delayed: queue.state().delayed_or_proposed(),
-            leaving: queue.leaving().messages,
-            arrivals: queue.waiting_arrivals(),
-            total: queue.state().deletable(),
-        })
+        let counts = queue.state().census();
+        let queue::Census { ready: _, unacknowledged, delayed, leaving, prepared: _ } = counts;
+        let (held, arrivals) = (queue.contents().held_runs(MAX_HELD_RUNS / 2), queue.waiting_arrivals());
+        Box::new(Census { held, unacknowledged, delayed, leaving, arrivals, total: counts.total() })
     }
 }

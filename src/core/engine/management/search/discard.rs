@@ -92,7 +92,8 @@ impl Action for Box<Discard> {
 }
 
 fn drop_waiting(q: &mut LockedQueue<'_>, delayed: u64, leaving: u64, arrivals: u64) -> Result<u64, Refusal> {
-    let kinds = [(delayed, q.queue.state().delayed_or_proposed()), (leaving, q.queue.leaving().messages)];
+    let present = q.queue.state().census();
+    let kinds = [(delayed, present.delayed), (leaving, present.leaving)];
     let has_grown = kinds.iter().any(|(counted, present)| *counted > 0 && present > counted);
     if has_grown || q.queue.waiting_arrivals() != arrivals {
         return Err(Refusal::NotEmpty(q.queue.name().to_string()));

@@ -207,8 +207,7 @@ impl Queue {
     pub(crate) fn delete_if_empty<L, W>(&mut self, turn: &mut Turn<'_, L, W>) {
         let waits = |extended: &ExtensionState| extended.delete_when_empty && extended.delete_at.0 == 0;
         if self.extended.0.as_deref().is_some_and(waits)
-            && self.state.contents.is_empty()
-            && self.delayed().messages == 0
+            && !self.state.holds_anything()
             && self.check_usable().is_ok()
         {
             self.delete_if_unused(turn);

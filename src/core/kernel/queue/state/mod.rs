@@ -4,6 +4,7 @@
 //! also keeps the flags, counts and cursors of dispatch up to date, which are not part of the state hash.
 
 pub(crate) mod backlog;
+pub(crate) mod census;
 pub(crate) mod proposals;
 pub(crate) mod transactions;
 

@@ -189,15 +189,6 @@ impl State {
         ready + self.contents.unsettled.messages + prepared + retries + (self.proposed.0 - self.next.0)
     }
 
-    /// Whether the queue has messages or open transactions, or messages are proposed.
-    #[must_use]
-    pub fn holds_anything(&self) -> bool {
-        !self.contents.is_empty()
-            || !self.parts.is_empty()
-            || self.proposed_volume().messages > 0
-            || self.contents.delayed_volume().messages + self.proposed_delayed() > 0
-    }
-
     /// The new messages of a command that have no delay, and the number of messages that it delays.
     pub(crate) fn volume_of(&self, command: &Command<'_>) -> (Volume, u64) {
         let entries = match *command {
@@ -362,22 +353,6 @@ impl State {
             }
         }
         self.proposals = Some(proposals);
-    }
-
-    /// The messages that a deletion would remove, including proposed ones and those of open transactions.
-    #[must_use]
-    pub fn deletable(&self) -> u64 {
-        let transacted = self.parts.reserved().messages + self.parts.delayed();
-        self.contents.depth().messages
-            + self.proposed_volume().messages
-            + self.proposed_delayed()
-            + transacted
-    }
-
-    /// The messages that are delayed, or will be when the proposed commands are applied.
-    #[must_use]
-    pub fn delayed_or_proposed(&self) -> u64 {
-        self.contents.delayed_volume().messages + self.proposed_delayed()
     }
 
     /// The position of the page to load next, whether it was asked for or not. A page that has proved

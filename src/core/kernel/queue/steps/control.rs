@@ -6,7 +6,7 @@ use crate::queue::allowance::STEP_LIMIT;
 use crate::queue::consumers::selecting::KeyRange;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::{
-    Attachment, DiscardReason, Generation, Queue, QueueError, QueueGone, SharedWindows, Slot, Turn,
+    Attachment, Census, DiscardReason, Generation, Queue, QueueError, QueueGone, SharedWindows, Slot, Turn,
 };
 use crate::refusal::{Refusal, Resource};
 use crate::settings::Limits;
@@ -232,9 +232,9 @@ impl Queue {
             return Err(Refusal::InUse(Resource::Queue, self.settings.name.to_string()).into());
         }
         let messages = self.state.contents.ready.messages + (self.state.proposed.0 - self.state.next.0);
-        let has_letters = self.outbound.is_waiting();
-        if if_empty && (has_letters || messages + self.delayed().messages + self.state.proposed_delayed() > 0)
-        {
+        // AMQP ignores what consumers hold, and a deleted queue still sends the letters that need not wait.
+        let Census { ready, unacknowledged: _, delayed, leaving: _, prepared } = self.state.census();
+        if if_empty && (ready + delayed + prepared > 0 || self.outbound.is_waiting()) {
             return Err(Refusal::NotEmpty(self.settings.name.to_string()).into());
         }
         self.consumers.cancel_all(turn);

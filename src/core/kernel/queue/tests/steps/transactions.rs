@@ -162,6 +162,15 @@ fn a_prepared_transaction_reserves_room_for_its_messages() {
 }
 
 #[test]
+fn a_queue_with_prepared_messages_is_not_empty() {
+    let mut bench = Bench::new(&QueueSettings::default());
+    prepare(&mut bench, 1, &["a"], Vec::new());
+    assert!(bench.step(|queue, turn| queue.delete(false, true, turn)).is_err());
+    bench.step(|queue, turn| queue.roll_back_transaction(1, turn)).expect("it exists");
+    assert_eq!(bench.step(|queue, turn| queue.delete(false, true, turn)), Ok(0));
+}
+
+#[test]
 fn a_prepared_transaction_reserves_room_for_its_bytes() {
     let limits = Limits { max_bytes: Some(10), overflow: Some(Overflow::Reject), ..Limits::default() };
     let mut bench = Bench::limited(limits);
