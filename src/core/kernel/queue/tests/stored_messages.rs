@@ -138,6 +138,8 @@ fn expired_stored_messages_are_read_only_to_be_dead_lettered() {
         assert_eq!((bench.queue.ready().messages, bench.queue.leaving().messages), (0, dead_letter.into()));
         assert_eq!(bench.effects.fetches.len(), usize::from(dead_letter));
         if dead_letter {
+            // The read has used up the allowance, which must not hold the letter back.
+            bench.effects.allowance.is_open = false;
             load(&mut bench, &[(1, "a")]);
             assert_eq!(bench.dead_letters(), [("a".to_owned(), DeathReason::Expired, Some(Sequence(1)))]);
         }
