@@ -29,7 +29,7 @@ pub(crate) struct LargeSenders {
 /// The place of a connection's message in the line.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ticket {
-    pub(crate) number: u64,
+    number: u64,
     /// The bytes with which the connection has got the turn, until it learns that it has lost it.
     turn_began_with: Option<u64>,
 }
@@ -82,7 +82,7 @@ impl LargeSenders {
     ) -> Admission {
         let number = ticket.map(|it| it.number);
         if demand.excess == 0 {
-            number.into_iter().for_each(|number| self.step_aside(number));
+            self.step_aside(*ticket);
             return Admission::Read;
         }
         let mut line = self.line.lock();
@@ -102,7 +102,7 @@ impl LargeSenders {
         // The message that has the turn does not count against the share.
         if line.turn.as_ref().is_some_and(|turn| turn.bytes >= demand.excess) {
             drop(line);
-            number.into_iter().for_each(|number| self.step_aside(number));
+            self.step_aside(*ticket);
             return Admission::Read;
         }
         let has_used_turn = |before| (before + LEAST_PROGRESS_BYTES..MEDIUM_BYTES).contains(&demand.bytes);
@@ -141,11 +141,12 @@ impl LargeSenders {
 
     /// Gives up the place of a message that is complete.
     pub(crate) fn leave(&self, ticket: &mut Option<Ticket>) {
-        ticket.take().into_iter().for_each(|it| self.step_aside(it.number));
+        self.step_aside(ticket.take());
     }
 
     /// Ends a connection's turn or its wait. Its message keeps its place.
-    pub(crate) fn step_aside(&self, ticket: u64) {
+    pub(crate) fn step_aside(&self, ticket: Option<Ticket>) {
+        let Some(Ticket { number: ticket, .. }) = ticket else { return };
         let mut line = self.line.lock();
         if line.waiting.remove(&ticket).is_some() | line.turn.take_if(|turn| turn.ticket == ticket).is_some()
         {

@@ -1,7 +1,7 @@
 //! Memory: the heap of a process stays within its limit. A real process would be killed otherwise. When the queues are
 //! empty and the clients have gone, the broker's own accounts return to zero.
 
-use crate::plan::MIB;
+use crate::plan::{Action, MIB, Order, Role, User};
 use crate::report::{Checked, record, violation};
 use crate::world::World;
 
@@ -23,11 +23,17 @@ const RELEASED_AFTER: u64 = 30_000;
 /// Ends all clients of a drained broker, and waits for its accounts.
 pub fn check_idle(world: &mut World) -> Checked {
     world.clients.iter_mut().for_each(|client| client.leave(&mut world.model));
+    // A bridge without a target is not idle, because it keeps its messages.
+    for queue in 0..world.model.queues.len() {
+        let state = &world.model.queues[queue];
+        if state.is_bridged && state.queue.role == Role::Copies && state.may_have_gone() {
+            let (user, node) = (User::Administrator, world.healthy_node());
+            world.administer(&Order { user, node, queue, action: Action::DeleteBridge })?;
+        }
+    }
     let leak = |world: &World| {
         let mut holders = (0..world.plan.nodes).flat_map(|node| world.site.memory_holders(node));
-        // Other nodes return the credit for forwarded publishes in batches.
-        let allowed = |holder| if holder == "forwarding" { world.plan.memory_mib * MIB / 64 } else { 0 };
-        holders.find(|(holder, bytes)| TRANSIENT.contains(holder) && *bytes > allowed(*holder))
+        holders.find(|(holder, bytes)| TRANSIENT.contains(holder) && *bytes > 0)
     };
     world.run_until(RELEASED_AFTER, |world| leak(world).is_none())?;
     if let Some((holder, bytes)) = leak(world) {

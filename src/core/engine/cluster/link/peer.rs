@@ -31,10 +31,18 @@ use tokio::sync::oneshot;
 
 /// The fewest and the most bytes of publishes that may be on their way to a peer, depending on the memory limit. A
 /// connection that sends more is not read.
-pub(crate) const LEAST_CREDIT: u64 = 1 << 20;
+const LEAST_CREDIT: u64 = 1 << 20;
 pub(crate) const MOST_CREDIT: u64 = 4 << 20;
 /// While this many bytes of any kind wait to be sent, the peer's clients on this node are not read.
 const UNSENT: usize = 16 << 20;
+/// A peer returns no less credit than this.
+pub(crate) const CREDIT_BATCH: u64 = LEAST_CREDIT / 2;
+
+/// The memory that is counted for the credit that a peer owes. An idle peer keeps its last incomplete batch, and large
+/// messages would wait for that for ever.
+fn in_transit(owed: u64) -> u64 {
+    owed.saturating_sub(CREDIT_BATCH)
+}
 
 /// The credit that a group takes for publishes to several of its queues, because its entry has a record for each queue.
 pub(crate) fn cost_of_copies(record: &Record) -> u64 {
@@ -207,7 +215,7 @@ impl Peer {
                     record
                 });
             unconfirmed.insert(first, added);
-            owed.set(&self.account, self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes);
+            owed.set(&self.account, in_transit(self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes));
         });
         publishes.filter_map(|(_, waiting)| waiting).collect()
     }
@@ -254,7 +262,7 @@ impl Peer {
                 publishes.iter().for_each(|publish| writer.publish(publish));
                 Record::Call(state.number, call)
             });
-            state.owed.set(&self.account, self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes);
+            state.owed.set(&self.account, in_transit(self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes));
         });
         let away = self.away();
         async { returned.await.unwrap_or(Err(away)) }
@@ -305,7 +313,7 @@ impl Peer {
     pub(crate) fn make_room(&self, bytes: u64) {
         self.owed.fetch_sub(bytes.min(self.owed.load(Ordering::Relaxed)), Ordering::Relaxed);
         let paused = self.with(|state| {
-            state.owed.set(&self.account, self.owed.load(Ordering::Relaxed));
+            state.owed.set(&self.account, in_transit(self.owed.load(Ordering::Relaxed)));
             std::mem::take(&mut state.paused)
         });
         paused.unwrap_or_default().wake_all();

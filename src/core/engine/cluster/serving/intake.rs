@@ -7,7 +7,7 @@
 
 use crate::cluster::client::Client;
 use crate::cluster::client::context::ClientContext;
-use crate::cluster::link::peer::{LEAST_CREDIT, Peer};
+use crate::cluster::link::peer::{CREDIT_BATCH, Peer};
 use crate::cluster::wire::{Reader, Record, Shortage, unreadable};
 use crate::model::DEFAULT_HOST;
 use crate::services::Services;
@@ -112,7 +112,7 @@ impl Intake {
     }
 
     fn owes_room(&self) -> bool {
-        self.taken >= LEAST_CREDIT / 2
+        self.taken >= CREDIT_BATCH
     }
 
     /// Send late confirms, and credit. After an alarm, the janitor has this called again.

@@ -63,7 +63,8 @@ pub const DRAIN_RESERVE: Share = Share(1, 64);
 pub const SLOW_CLIENTS: Share = Share(1, 128);
 /// Messages that bridges are receiving.
 pub const INCOMPLETE_IN_BRIDGES: Share = Share(1, 32);
-/// Publishes on their way to other nodes, above which no further large message is read.
+/// Publishes on their way to other nodes, above which no further large message is read. While memory is tight, this
+/// applies to medium-sized ones too.
 pub const FORWARDING: Share = Share(1, 32);
 /// The credit that a node gives to a link, and the log entries that it counts at a time.
 pub const LINK_CREDIT: Share = Share(1, 256);

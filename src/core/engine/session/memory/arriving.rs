@@ -44,10 +44,13 @@ fn is_scarce(runtime: &Runtime) -> bool {
         || is_forwarding_full(memory)
 }
 
-/// Blocking the publishers is not enough then, because each of them may finish the messages that it has credit for.
+/// Blocking the publishers is not enough then, because each of them may finish the messages that it has credit for. Every
+/// replica gets what all nodes have forwarded, however full its memory is by then.
 #[inline]
 fn is_forwarding_full(memory: &Memory) -> bool {
-    memory.account(Holder::Forwarding).bytes() > memory.share(budget::MOST_FORWARDING)
+    let is_ample = memory.process().level() == MemoryLevel::Ample;
+    let most = if is_ample { budget::MOST_FORWARDING } else { budget::FORWARDING };
+    memory.account(Holder::Forwarding).bytes() > memory.share(most)
 }
 
 /// The limit of detached sessions is enough to bound replay buffers of this size.
@@ -124,9 +127,7 @@ impl Arriving {
         }
         if self.bytes <= LARGE_MESSAGE.into() && !is_scarce(caller.services.runtime()) {
             // This applies to a message that has lined up too, or all later ones would pass it.
-            self.ticket
-                .iter()
-                .for_each(|it| caller.services.connections().large_senders.step_aside(it.number));
+            caller.services.connections().large_senders.step_aside(self.ticket);
             return Poll::Ready(());
         }
         match self.admission(caller, context) {
