@@ -4,8 +4,9 @@ from contextlib import ExitStack
 from itertools import chain
 
 from capacity import devices
+from capacity.consumer import Consumer
 from capacity.crowds import StalledConsumer
-from capacity.ledger import Ledger
+from capacity.ledger import Ledger, Receipts
 from capacity.scenarios import hold_deliveries
 from capacity.steps import declare_queues, drain, publish_loads, uniform
 from support.client import Client
@@ -62,3 +63,22 @@ def test_paused_consumers_whose_output_stays_in_memory_leave_room_for_smaller_me
             deployment.until(lambda: Client(pod).get("memory")["holders"]["deliveries"] > LIMIT * 3 // 16, "the deliveries are buffered", TIMEOUT)
             drain(deployment, small, others)
         drain(deployment, large, queues)
+
+
+def test_busy_workers_keep_their_prefetched_messages_although_the_memory_for_sockets_is_used_up(deploy):
+    with deploy(LIMIT, settings={"timeouts": {"unread": "1 s"}}) as deployment:
+        pod, queues, others = deployment.pod(0), declare_queues(deployment, 1), declare_queues(deployment, 1, "other")
+        jobs, backlog = publish_loads(deployment, uniform(queues, 40 * 100, 10_000)), publish_loads(deployment, uniform(others, 30, MIB))
+        receipts = Receipts(jobs, is_ordered=False)
+        with ExitStack() as connections:
+            workers = [connections.enter_context(Consumer(pod, receipts, queues, prefetch=100)) for _ in range(40)]
+            connections.enter_context(StalledConsumer(pod, others[0], no_ack=False))
+            deployment.until(lambda: "timeouts.unread" in pod.log(), "the end of the consumer with the large backlog", TIMEOUT)
+            deployment.until(lambda: pod.queue(others[0])["consumers"] == 0, "the return of that backlog", TIMEOUT)
+            for worker in workers:
+                while worker.count < 100:
+                    worker.read()
+            for worker in workers:
+                worker.consume(receipts.count)
+        receipts.check_complete()
+        drain(deployment, backlog, others)

@@ -234,7 +234,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
         moved |= self.owes_credit && self.return_credit(now);
         output_memory::take_back(&mut self.output);
         self.driver.replaced_topology = None;
-        if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) {
+        if timeouts_apply && self.unread_due().is_some_and(|due| due <= now) && !self.absorb_unread(now) {
             self.driver.status.set_end_reason(|| {
                 "the client did not read from its socket within timeouts.unread".to_owned()
             });

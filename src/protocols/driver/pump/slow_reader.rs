@@ -111,16 +111,37 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             return;
         }
         behind.shorten_front();
-        // Without a timeout, the output could stay on disk for ever.
-        if self.driver.adapter.unread_timeout().is_some() && !self.stream.needs_whole_frames() {
+        // Without a timeout, the output could grow on disk for ever.
+        if self.driver.adapter.unread_timeout().is_some() && self.engine.are_deliveries_in_demand() {
             self.spill(now);
         }
+    }
+
+    /// Lets the disk take the output that an unbounded socket buffer would hold, and returns whether all of it fits. A worker
+    /// that is busy with a long job is then not closed merely because other clients have the memory for sockets.
+    #[cold]
+    pub(super) fn absorb_unread(&mut self, now: Time) -> bool {
+        let room = self.stream.withheld_send_size();
+        if self.unwritten() >= room {
+            return false;
+        }
+        if self.behind.is_none() {
+            self.begin_period(now);
+        }
+        self.spill(now);
+        if self.output.pending() >= WORTH_SPILLING || self.unwritten() >= room {
+            return false;
+        }
+        // The socket would have accepted these bytes, so the queues may send more.
+        self.engine.delivered(now);
+        self.unread_since = self.unread_since.map(|since| since.after(PERIOD));
+        true
     }
 
     /// Spills the output, and the deliveries that wait behind it.
     fn spill(&mut self, now: Time) {
         let mut has_spilled = false;
-        while self.engine.should_spill_output() {
+        while self.engine.may_spill_output() && !self.stream.needs_whole_frames() {
             self.owes_credit = true;
             while self.spilled() < MOST_SPILLED && self.output.pending() < OUTPUT_BOUND && self.take_next(now)
             {

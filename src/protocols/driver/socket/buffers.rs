@@ -70,6 +70,11 @@ impl Buffers {
         self.receive.size
     }
 
+    /// The further bytes that the kernel would hold for the client if the send buffer were not bounded.
+    pub(crate) fn withheld_send_size(&self) -> usize {
+        MOST - self.send.size
+    }
+
     #[inline]
     pub(crate) fn note_read(&mut self, socket: &TcpStream, bytes: usize, now: Time) {
         if let Some(is_fast) = self.receive.note(bytes, now) {

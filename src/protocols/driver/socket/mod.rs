@@ -142,6 +142,11 @@ impl Socket {
         self.unread_bytes() >= MAY_BE_FULL_FROM.min(of_buffer)
     }
 
+    /// See [`Buffers::withheld_send_size`].
+    pub(crate) fn withheld_send_size(&self) -> usize {
+        self.1.as_ref().map_or(0, |buffers| buffers.withheld_send_size())
+    }
+
     /// The bytes that the OS has received and that were not read.
     fn unread_bytes(&self) -> u64 {
         match &self.0 {

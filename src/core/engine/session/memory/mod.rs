@@ -80,12 +80,17 @@ impl Connection {
         self.unwritten.set_for_output(self.caller.outbox().account(), bytes as u64);
     }
 
-    /// Whether the output of a slow client should go to disk now.
+    /// Whether deliveries take so much memory that the output of slow clients should go to disk.
     #[must_use]
-    pub fn should_spill_output(&self) -> bool {
-        let runtime = self.caller.services.runtime();
-        self.caller.outbox().account().bytes() > runtime.memory().share(budget::SLOW_CLIENTS)
-            && runtime.settings().spill_transient
+    pub fn are_deliveries_in_demand(&self) -> bool {
+        self.caller.outbox().account().bytes()
+            > self.caller.services.runtime().memory().share(budget::SLOW_CLIENTS)
+    }
+
+    /// Whether output can go to disk now.
+    #[must_use]
+    pub fn may_spill_output(&self) -> bool {
+        self.caller.services.runtime().settings().spill_transient
             && self.caller.services.store().is_some_and(|store| !store.is_stalled())
     }
 
