@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The most names in an account. When it is full, the half with the oldest discards is removed.
-const MAX_NAMES: usize = 1024;
+/// The most names in an account. When it is full, the half with the oldest discards is removed. The other half
+/// must cover the 1,000 sources that the API lists.
+const MAX_NAMES: usize = 2048;
 
 /// Numbers of discarded messages by reason.
 #[derive(Debug, Default)]
