@@ -177,7 +177,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
         && world.plan.queues.iter().any(Queue::is_local)
         && world.plan.clients.iter().any(transacts);
     let delay = delay.max(if may_be_in_doubt { RESOLVED_AFTER } else { 0 });
-    let (end, mut drained_since) = (world.now() + RECOVERY, None);
+    let (end, mut drained_since, mut discarded_at) = (world.now() + RECOVERY, None, None);
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());
         let listed: Vec<Value> = world.get(world.healthy_node(), QUEUES)?;
@@ -191,7 +191,10 @@ pub fn check_recovery(world: &mut World) -> Checked {
         if is_drained && truth::has(&findings, "disk_alarm") {
             drains.iter().try_for_each(|drain| drain.discard_what_stays(world))?;
             purge_delayed_exchange(world)?;
+            discarded_at.get_or_insert(world.now());
         }
+        // The broker cannot recover before the operator has acted, which a slow drain delays.
+        let end = discarded_at.map_or(end, |at| end.max(at + 10 * RETRY));
         let is_idle = is_drained && !world.clients.iter().any(Client::is_waiting);
         if is_idle && deliveries == world.deliveries() && !findings.iter().any(Finding::is_critical) {
             // Messages may still be on their way back from a connection that has ended.
