@@ -99,6 +99,8 @@ def deployed(
             deployment.check_alarms()
             for pod in pods:
                 until(lambda pod=pod: "memory_alarm" not in pod.reasons(), f"{pod.label} has no memory alarm at the end")
+                if pod.alarms():
+                    until(pod.is_ready, f"{pod.label} is healthy after its alarm")
         finally:
             report("\n".join(pod.report() for pod in pods))
             # A kill is the cause of whatever error a client has seen, so it takes precedence.

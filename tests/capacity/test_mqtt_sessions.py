@@ -125,7 +125,7 @@ def test_20_clients_retain_large_messages_at_once(deploy, nodes):
 
 
 def test_stalled_downloads_do_not_stop_other_retained_messages(deploy):
-    with deploy(DEFAULT_LIMIT, settings={"timeouts": {"unread": "1 h"}}) as deployment, ExitStack() as stack:
+    with deploy(DEFAULT_LIMIT, settings={"timeouts": {"unread": "1 h"}, "memory": {"spill_transient": False}}) as deployment, ExitStack() as stack:
         pod = deployment.pod(0)
         publisher, *readers = [stack.enter_context(devices.connect(pod)) for _ in range(21)]
         assert publisher.publish("firmware", bytes(15_000_000), retain=True) < 0x80
