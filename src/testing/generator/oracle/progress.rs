@@ -82,6 +82,24 @@ fn complete_branches(world: &mut World) -> Checked {
     Ok(())
 }
 
+/// A bridge would keep what its target refuses.
+fn release_bridges(world: &mut World) -> Checked {
+    for queue in 0..world.model.queues.len() {
+        if world.model.queues[queue].is_bridged {
+            let (user, node) = (User::Administrator, world.healthy_node());
+            let is_copying = world.plan.queues[queue].role == Role::Copies;
+            if is_copying && world.model.has_quota {
+                for limit in ["max-bytes", "max-stored-bytes"] {
+                    world.http_as(user, node, &format!("DELETE /api/vhost-limits/%2F/{limit}"), "")?;
+                }
+            }
+            let action = if is_copying { Action::ResumeBridge } else { Action::DeleteBridge };
+            world.administer(&Order { user, node, queue, action })?;
+        }
+    }
+    Ok(())
+}
+
 fn describe_stop(world: &World, findings: &[Finding]) -> &'static str {
     let has = |code| truth::has(findings, code);
     let is_shut_out = |session: usize| {
@@ -147,20 +165,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
     calm_clients(world)?;
     world.wait_until_ready()?;
     complete_branches(world)?;
-    // A bridge would keep what its target refuses.
-    for queue in 0..world.model.queues.len() {
-        if world.model.queues[queue].is_bridged {
-            let (user, node) = (User::Administrator, world.healthy_node());
-            let is_copying = world.plan.queues[queue].role == Role::Copies;
-            if is_copying && world.model.has_quota {
-                for limit in ["max-bytes", "max-stored-bytes"] {
-                    world.http_as(user, node, &format!("DELETE /api/vhost-limits/%2F/{limit}"), "")?;
-                }
-            }
-            let action = if is_copying { Action::ResumeBridge } else { Action::DeleteBridge };
-            world.administer(&Order { user, node, queue, action })?;
-        }
-    }
+    release_bridges(world)?;
     let has_alarm = world.has_alarm()?;
     if !world.model.has_quota && !has_alarm {
         retained::check_wills(world)?;
