@@ -11,8 +11,8 @@ use fairlead_journal::format::{
     BatchState, Class, RecordHeader, SEGMENT_HEADER, SegmentHeader, VERSION, decode_record,
 };
 use fairlead_journal::{
-    Backend, Error, Events, Journal, Kind, LiveCounts, Need, Options, Part, Position, Record, Rejected,
-    Replay, Step, Stopped, Stored, StreamId,
+    Backend, Error, Events, Journal, Kind, LiveCounts, Options, Part, Position, Record, Rejected, Replay,
+    Step, Stopped, Stored, StreamId,
 };
 
 const SIZE: u64 = 16 << 10;
@@ -112,7 +112,7 @@ pub fn run(data: &[u8]) {
         let _ = stopped.verify();
     }
     let Ok(mut opened) = open(&disk, &mut Last::default()) else { return };
-    let record = Record { stream: StreamId(9), kind: Kind(1), live: true, need: Need::Refusable };
+    let record = Record { stream: StreamId(9), kind: Kind(1), live: true };
     let position = opened.journal.append(record, &[Part::Slice(LAST)]).expect("there is room");
     assert!(matches!(opened.writer.step(), Step::Durable(_)));
     assert_eq!(opened.journal.read(position).expect("it is durable"), LAST);
