@@ -249,12 +249,12 @@ def test_a_dead_letter_shares_the_stored_body_of_its_original(node, how, size):
     channel.queue_declare("due", durable=True)
     channel.queue_declare("wait", durable=True, arguments=TO_DUE)
     bodies = publish_numbers(channel, "wait", range(4), size)
-    before = node.metrics()["fairlead_journal_written_bytes_total"]
+    before = samples(node, "journal_written_bytes_total")[0][1]
     Inbox(channel, "wait").wait(len(bodies))
     channel.basic_nack(len(bodies), multiple=True, requeue=False)
     wait_depth(channel, "due", len(bodies))
     channel.queue_delete("wait")
-    assert node.metrics()["fairlead_journal_written_bytes_total"] - before < 100_000
+    assert samples(node, "journal_written_bytes_total")[0][1] - before < 100_000
 
     node.restart(how)
 
