@@ -239,7 +239,7 @@ def test_the_account_is_bounded_and_private(single):
     host.holds(**{"1099": 0})
     account = host.api.get("discards/private")
     names = {it["name"] for it in account["sources"]}
-    assert account["total"] == 1100 and len(names) < 1000 and "1099" in names
+    assert account["total"] == 1100 and len(names) == 1000 and "1099" in names
     stranger = host.api.add_user("stranger")
     assert (stranger.get("discards")["total"], stranger.get("discards?queue=1099")["sources"]) == (0, [])
     assert stranger.request("GET", "discards/private")[0] in (401, 403)
