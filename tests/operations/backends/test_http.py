@@ -160,7 +160,8 @@ def test_an_outage_is_logged_without_the_password_and_locks_no_user_out(start, s
     node = start(timeout="100 ms", http={"method": "get"})
     service.is_responding.clear()
     assert all(is_refused(node, "ann") for _ in range(20))
-    assert "is not responding" in node.log() and "secret" not in node.log()
+    until(lambda: "is not responding" in node.log(), "the outage in the log")
+    assert "secret" not in node.log()
     assert Client(node, "ann:secret").request("GET", "whoami")[0] == 503
     service.is_responding.set()
     until(lambda: not is_refused(node, "ann"), "a login")

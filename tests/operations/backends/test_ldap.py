@@ -143,7 +143,8 @@ def test_start_tls_and_the_next_server(start, directory):
 
 def test_a_server_with_another_certificate_gets_no_password(start, tmp_path):
     node = start(authorities=str(Authority(tmp_path, "other").file))
-    assert is_refused(node, "ann") and "certificate" in node.log()
+    assert is_refused(node, "ann")
+    until(lambda: "certificate" in node.log(), "the cause in the log")
 
 
 def test_an_outage_keeps_a_consumer_and_leaving_the_group_ends_it(start, directory):
