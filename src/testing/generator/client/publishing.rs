@@ -11,15 +11,17 @@ use crate::report::reach;
 use std::collections::VecDeque;
 
 impl Session {
-    pub(super) fn can_begin(&mut self, task: &Task, model: &Model) -> bool {
+    pub(super) fn can_begin(&mut self, task: &Task, model: &mut Model) -> bool {
         let Task::Publish(batch) = task else {
             return !matches!(task, Task::Commit | Task::Rollback) || self.codec.is_ready();
         };
         if batch.is_paced && self.last_publish == os::now() {
             return false;
         }
-        next_address(batch, model)
-            .is_none_or(|it| self.codec.can_publish(model.route(&it), &mut self.socket.output))
+        let Some(address) = next_address(batch, model) else { return true };
+        // In AMQP 1.0, the link to a missing queue is refused before the first message.
+        model.connections[self.connection].has_published = true;
+        self.codec.can_publish(model.route(&address), &mut self.socket.output)
     }
 
     /// Sends the next message of a batch, and puts the rest back.

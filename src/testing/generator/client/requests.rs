@@ -56,11 +56,7 @@ impl Session {
         let is_subscription = |it: &QueueState| it.queue.role == Role::Subscription(self.profile.protocol);
         let consumers = &mut model.connections[self.connection].consumers;
         let messages = match task {
-            Task::Publish(batch) => {
-                // In AMQP 1.0, the link to a missing queue is refused before the first message.
-                model.connections[self.connection].has_published = true;
-                return self.publish(batch, tasks, model);
-            }
+            Task::Publish(batch) => return self.publish(batch, tasks, model),
             Task::Commit | Task::Rollback if self.profile.publishing != Publishing::Transactions => return,
             Task::Prepare if !self.profile.has_branches() => return,
             Task::Commit | Task::Prepare | Task::Rollback => {
