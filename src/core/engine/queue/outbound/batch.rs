@@ -6,6 +6,7 @@ use super::flights::{Flight, Hold, Load, lane_of};
 use super::routing::Route;
 use crate::model::Place;
 use crate::queue::{Placement, QueueCell, Queues, Scratch};
+use crate::runtime::COPY_OVERHEAD;
 use crate::store::{KeptBody, SHARE_FROM, with_shared_bodies};
 use fairlead_journal::Claim;
 use fairlead_kernel::command::NewEntry;
@@ -15,8 +16,8 @@ use fairlead_kernel::{QueueId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A batch ends after this many copies.
-const MAX_COPIES: usize = 65_536;
+/// A batch ends when its copies take this much memory, because nothing is evicted and no alarm applies within a batch.
+const MAX_COPIED_BYTES: u64 = 16 << 20;
 
 /// The source as which a target queue admits a letter.
 pub(super) fn source_of(cause: Cause, is_kept: bool) -> Source {
@@ -34,7 +35,7 @@ struct Reserved {
     load: Load,
     /// The places for which letters wait.
     awaited: Vec<u64>,
-    copies: usize,
+    copied_bytes: u64,
     report: BatchReport,
 }
 
@@ -60,14 +61,15 @@ impl Queues {
             claim: self.store.as_ref().map(|store| store.claim()),
             load: Load::default(),
             awaited: batch.awaited_places,
-            copies: 0,
+            copied_bytes: 0,
             report: BatchReport::default(),
         };
         let bytes = batch.letters.iter().map(|it| Message::view(&it.message).content_bytes() as u64).sum();
         self.runtime.note_intake(bytes);
         let mut plans = Vec::with_capacity(batch.letters.len());
         for letter in batch.letters {
-            let (id, has_ended) = (letter.id, reserved.report.is_blocked || reserved.copies > MAX_COPIES);
+            let (id, has_ended) =
+                (letter.id, reserved.report.is_blocked || reserved.copied_bytes > MAX_COPIED_BYTES);
             match (!has_ended).then(|| self.plan(source, letter, &mut reserved, scratch, now)).flatten() {
                 Some(plan) => plans.push(plan),
                 None => reserved.report.unsent.push(id),
@@ -145,7 +147,8 @@ impl Queues {
         }
         attempt.flights = remote.len() as u32;
         attempt.reached.extend(remote.iter().map(|cell| cell.id()));
-        reserved.copies += local.len() + remote.len();
+        let copy_bytes = COPY_OVERHEAD + letter.message.head.len() as u64;
+        reserved.copied_bytes += (local.len() + remote.len()) as u64 * copy_bytes;
         Some(Planned { letter, local, remote, attempt, body })
     }
 
