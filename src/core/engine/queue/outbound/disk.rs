@@ -1,8 +1,8 @@
 //! The disk space that a letter needs, and how much of a full disk it may use.
 //!
 //! No alarm blocks letters, because the backlog may be in a retry queue that no consumer reads. Those that make further
-//! copies of a message wait when the disk, or the quota of their virtual host, is full. The others only replace their originals, so they wait only until
-//! compaction has regained that space.
+//! copies of a message wait when the disk, or the quota of their virtual host, is full. The others only replace their
+//! originals, so they wait only until compaction has regained that space.
 
 use crate::model::{Limit, NO_LIMIT};
 use crate::queue::{QueueCell, Queues};
