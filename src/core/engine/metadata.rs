@@ -103,4 +103,9 @@ impl Metadata {
     pub(crate) fn limit(&self, holder: &Holder, limit: Limit) -> u64 {
         self.current.load().limit(&self.runtime.settings(), holder, limit)
     }
+
+    /// The lower of `max-bytes` and `max-stored-bytes`, which count the same bytes.
+    pub(crate) fn byte_limit(&self, holder: &Holder) -> u64 {
+        self.limit(holder, Limit::Bytes).min(self.limit(holder, Limit::StoredBytes))
+    }
 }

@@ -36,11 +36,9 @@ struct Account {
 
 impl Account {
     fn new(metadata: &Metadata, holder: &Holder, usage: Arc<Usage>) -> Account {
-        let [channels, rate, bytes, stored] =
-            [Limit::Channels, Limit::PublishRate, Limit::Bytes, Limit::StoredBytes]
-                .map(|limit| metadata.limit(holder, limit));
+        let [channels, rate] = [Limit::Channels, Limit::PublishRate].map(|it| metadata.limit(holder, it));
         usage.set_rate(rate);
-        Account { usage, channels, rate, bytes: bytes.min(stored) }
+        Account { usage, channels, rate, bytes: metadata.byte_limit(holder) }
     }
 }
 

@@ -168,9 +168,7 @@ pub(super) fn reached_limits(services: &Services) -> Vec<ReachedLimit> {
             Limit::Channels => (host.usage().channels(), false),
             Limit::Queues => (host.topology().queue_count() as u64, false),
             Limit::Bytes | Limit::StoredBytes => {
-                let is_lowest = [Limit::Bytes, Limit::StoredBytes]
-                    .iter()
-                    .all(|it| services.metadata().limit(&holder, *it) >= value);
+                let is_lowest = services.metadata().byte_limit(&holder) == value;
                 (services.queues().bytes_in(&host, now), is_lowest && host.usage().was_recently_full(now))
             }
             // It delays publishers, and refuses nothing.

@@ -38,12 +38,6 @@ const UNSENT: usize = 16 << 20;
 /// A peer returns no less credit than this.
 pub(crate) const CREDIT_BATCH: u64 = LEAST_CREDIT / 2;
 
-/// The memory that is counted for the credit that a peer owes. An idle peer keeps its last incomplete batch, and large
-/// messages would wait for that for ever.
-fn in_transit(owed: u64) -> u64 {
-    owed.saturating_sub(CREDIT_BATCH)
-}
-
 /// The credit that a group takes for publishes to several of its queues, because its entry has a record for each queue.
 pub(crate) fn cost_of_copies(record: &Record) -> u64 {
     let Record::Publish(targets) = record else { return 0 };
@@ -215,9 +209,17 @@ impl Peer {
                     record
                 });
             unconfirmed.insert(first, added);
-            owed.set(&self.account, in_transit(self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes));
+            self.change_owed(owed, |owed| owed + bytes);
         });
         publishes.filter_map(|(_, waiting)| waiting).collect()
+    }
+
+    /// Changes the credit that the peer owes, under the lock of `charge`. An idle peer keeps its last incomplete batch, so
+    /// that is not charged, or large messages would wait for it for ever.
+    fn change_owed(&self, charge: &mut Charge, change: impl FnOnce(u64) -> u64) {
+        let owed = change(self.owed.load(Ordering::Relaxed));
+        self.owed.store(owed, Ordering::Relaxed);
+        charge.set(&self.account, owed.saturating_sub(CREDIT_BATCH));
     }
 
     /// Send a ping. The mailbox hears of its answer, or of the link's end. Returns false if the link is closed.
@@ -262,7 +264,7 @@ impl Peer {
                 publishes.iter().for_each(|publish| writer.publish(publish));
                 Record::Call(state.number, call)
             });
-            state.owed.set(&self.account, in_transit(self.owed.fetch_add(bytes, Ordering::Relaxed) + bytes));
+            self.change_owed(&mut state.owed, |owed| owed + bytes);
         });
         let away = self.away();
         async { returned.await.unwrap_or(Err(away)) }
@@ -311,9 +313,8 @@ impl Peer {
 
     /// Take credit for publishes back, and wake the connections that wait.
     pub(crate) fn make_room(&self, bytes: u64) {
-        self.owed.fetch_sub(bytes.min(self.owed.load(Ordering::Relaxed)), Ordering::Relaxed);
         let paused = self.with(|state| {
-            state.owed.set(&self.account, in_transit(self.owed.load(Ordering::Relaxed)));
+            self.change_owed(&mut state.owed, |owed| owed.saturating_sub(bytes));
             std::mem::take(&mut state.paused)
         });
         paused.unwrap_or_default().wake_all();

@@ -4,7 +4,7 @@
 //! copies of a message wait when the disk, or the quota of their virtual host, is full. The others only replace their
 //! originals, so they wait only until compaction has regained that space.
 
-use crate::model::{Limit, NO_LIMIT};
+use crate::model::NO_LIMIT;
 use crate::queue::{QueueCell, Queues};
 use crate::store::{SHARE_FROM, Store};
 use crate::topology::VirtualHost;
@@ -49,8 +49,7 @@ impl Effect {
 
 impl Queues {
     pub(super) fn is_quota_full(&self, host: &VirtualHost, now: Time) -> bool {
-        let limit = |limit| self.metadata.limit(&host.holder(), limit);
-        let limit = limit(Limit::Bytes).min(limit(Limit::StoredBytes));
+        let limit = self.metadata.byte_limit(&host.holder());
         limit != NO_LIMIT && self.bytes_in(host, now) >= limit
     }
 }

@@ -24,8 +24,7 @@ impl Room {
         let limits = &state.limits;
         let [messages, bytes] = [limits.max_messages, limits.max_bytes].map(|it| it.unwrap_or(u64::MAX));
         let max_delayed = limits.delays.as_ref().and_then(|delays| delays.max_delayed).unwrap_or(u64::MAX);
-        let delayed =
-            state.contents.delayed_volume().messages + state.proposed_delayed() + state.parts.delayed();
+        let delayed = state.census().delayed + state.parts.delayed();
         Room {
             used: counted + state.parts.reserved() + state.proposed_volume(),
             limit: state.refuses_when_full().then_some(Volume { messages, bytes }),
