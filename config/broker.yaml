@@ -95,8 +95,8 @@ data_dir: ./fairlead-data
 # since the last import. If a file is set, the built-in user `guest` does not exist. If empty, nothing is imported.
 definitions: ""
 
-# If true, a definitions file that has not changed since its last import is not imported again. Users, permissions and
-# other objects that were deleted since then stay deleted.
+# If true, a definitions file that has not changed since its last import is not imported again. Queues, exchanges and
+# bindings that were deleted since then stay deleted, as users, permissions and policies always do.
 skip_unchanged_definitions: false
 
 # Clustering joins several brokers into one; see docs/clusters.md. A data directory belongs either to a standalone
@@ -346,6 +346,8 @@ auth_backends:
   cache: 60 s
   # If false, an open connection keeps its login and its consumers, as in RabbitMQ, and causes no requests while it is idle.
   recheck: true
+  # How long open connections keep their access while a backend cannot confirm it; 0 s to 365 d.
+  outage_limit: 15 min
   # The longest time for one request to a backend; 100 ms to 60 s.
   timeout: 5 s
   # A service with the protocol of RabbitMQ's HTTP backend.
@@ -400,6 +402,8 @@ auth_backends:
 #   kind           oauth2 (the default) or kubernetes. With oauth2, a token's scopes are its permissions.
 #                  With kubernetes, a service account token logs in as the existing user
 #                  `system:serviceaccount:NAMESPACE:NAME`.
+#   permissions    For oauth2: scopes (the default) or internal. With internal, a token logs in as the existing user of
+#                  its name, and its scopes are ignored.
 #   audience       The value that tokens must have in the `aud` claim. The default is fairlead.
 #   jwks           The issuer's public keys, as a JSON string.
 #   jwks_file      The path of a file with the keys. The broker reloads the file when it changes.
@@ -438,6 +442,10 @@ metrics:
   rabbitmq_listener: ""
   # If true, /metrics at that address has a series for each queue, as /metrics/per-object does.
   per_object: false
+  # A file with a token. Only scrapes that send it as a Bearer token get the series that name a virtual host or its
+  # objects. Without a file, or while it is empty, all scrapes do.
+  # Overridden by FAIRLEAD_METRICS_TOKEN_FILE and --metrics-token-file.
+  token_file: ""
 
 # Message tracing with OpenTelemetry.
 traces:
@@ -451,18 +459,18 @@ traces:
 
 # Management over HTTP and over AMQP 0-10 (QMF).
 management:
-  # If true, HTTP clients on the broker's machine need no login to read everything, purge queues, close connections, end
-  # transaction branches and create snapshots. Set it to false if a reverse proxy runs on that machine, because all of
-  # the proxy's clients would count as local. [reload]
+  # If true, HTTP clients on the broker's machine need no login to read. While the default `guest` is the only user, they
+  # may also purge queues, close connections, end transaction branches and create snapshots. Set it to false if a reverse
+  # proxy runs on that machine, because all of the proxy's clients would count as local. [reload]
   trust_loopback: true
   # If true, HTTP clients on any machine may read everything without a login. [reload]
   anonymous_reads: false
   # If true, the HTTP and HTTPS ports serve the web console at `/`. The HTTP API does not depend on this setting.
   console: true
-  # The path of a Unix socket that serves the HTTP API, and that rabbitmqctl uses. Only the broker's user and root can
-  # connect, and they are administrators without a login. If empty, there is no socket.
-  # Overridden by FAIRLEAD_SOCKET and --socket.
-  socket: ""
+  # The path of a Unix socket that serves the HTTP API, and that `fairlead ctl` and rabbitmqctl use. Only the broker's user
+  # and root can connect, and they are administrators without a login. With auto, it is fairlead.sock in `data_dir`. If
+  # empty, there is no socket. Overridden by FAIRLEAD_SOCKET and --socket.
+  socket: auto
   # How often the broker publishes changes to listening QMF consoles, such as qpid-tool; whole seconds, up to 1 h. With
   # 0, consoles receive data only on request. This corresponds to mgmt-pub-interval in Apache qpidd.
   publish_interval: 10 s
@@ -592,6 +600,9 @@ bridges:
   # A file with a random key of at least 32 bytes, which encrypts the passwords of bridges from HTTP or QMF in the data
   # directory. All nodes of a cluster need the same key. If it is empty, passwords are stored unencrypted. [reload]
   key_file: ""
+  # If true, administrators who log in with a token or at a backend may own bridges. The broker cannot check such a user
+  # again, so those bridges keep full access after the user has lost it. [reload]
+  outlive_logins: false
   # If true, the shovels and federation upstreams of the `definitions` file start at once. Otherwise they are paused.
   start_imported: false
   # The addresses or networks of the Apache qpidd brokers whose dynamic routes may propagate bindings. [reload]

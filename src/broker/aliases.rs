@@ -32,7 +32,7 @@ pub fn run() -> Option<ExitCode> {
     Some(if name == SERVER {
         server(&words)
     } else {
-        fairlead_cli::rabbitmq::run(name, &words, &find_socket)
+        fairlead_cli::rabbitmq::run(name, &words, &|| find_socket(&variables()))
     })
 }
 
@@ -41,16 +41,15 @@ fn variables() -> Overrides {
     crate::Start::parse_from([SERVER]).overrides
 }
 
-fn find_socket() -> Result<PathBuf, String> {
-    let overrides = variables();
-    if let Some(path) = overrides.socket.as_ref().filter(|path| !path.is_empty()) {
+/// The socket of the broker that has this configuration.
+pub fn find_socket(overrides: &Overrides) -> Result<PathBuf, String> {
+    if let Some(path) = overrides.socket.as_ref().filter(|path| !["", "auto"].contains(&path.as_str())) {
         return Ok(path.into());
     }
-    let config = config::load(&overrides).map_err(|error| error.to_string())?;
-    config
-        .management
-        .socket
-        .ok_or_else(|| "no socket is known: set FAIRLEAD_SOCKET to the broker's management.socket".to_owned())
+    let socket = config::load(overrides).map_err(|error| error.to_string())?.socket();
+    let (path, _) =
+        socket.ok_or("no socket is known: set FAIRLEAD_SOCKET to the broker's management.socket")?;
+    Ok(path)
 }
 
 /// Turns RabbitMQ 4's quorum defaults on, unless the data directory was created without them. The applications of such a

@@ -69,11 +69,14 @@ impl Command {
             Command::CheckConfig { files } => check_config(files, overrides),
             Command::ConvertConfig { files } => convert_config(&files),
             Command::ConvertManifests(command) => command.run(),
-            Command::Tool(tool) => tool.run(&|data_dir| {
-                let overrides =
-                    Overrides { data_dir: data_dir.or(overrides.data_dir.clone()), ..overrides.clone() };
-                config::load(&overrides).map(|config| config.data_dir).map_err(|error| error.to_string())
-            }),
+            Command::Tool(tool) => {
+                let find_data_dir = |data_dir: Option<String>| {
+                    let overrides =
+                        Overrides { data_dir: data_dir.or(overrides.data_dir.clone()), ..overrides.clone() };
+                    config::load(&overrides).map(|config| config.data_dir).map_err(|error| error.to_string())
+                };
+                tool.run(&find_data_dir, &|| crate::aliases::find_socket(&overrides).ok())
+            }
             Command::Completion { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut Arguments::command(), "fairlead", &mut script);

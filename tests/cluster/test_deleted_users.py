@@ -1,18 +1,74 @@
 """A user is deleted while a node is paused, so that the node has outdated users when it resumes."""
 
+import json
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
+import pika
 import pytest
 
+from cluster.members import start, together
 from support.client import Client
-from support.waiting import until
+from support.waiting import pump_until, until
 
 pytestmark = pytest.mark.extended
 
 
-def test_a_node_with_outdated_users_commits_no_change_for_them(members):
-    c1, c2, c3 = members.started(3)
+@pytest.fixture
+def nodes(members):
+    """Three nodes whose configuration defines the administrator guest."""
+    nodes = members.planned(3, node_timeout="300 s")
+    for node in nodes:
+        node.settings["users"] = [{"name": "guest", "password": "guest", "tags": ["administrator"]}]
+    return together(*start(*nodes))
+
+
+def connect_as_ann(node):
+    return node.connect(credentials=pika.PlainCredentials("ann", "secret"))
+
+
+def test_a_partitioned_node_admits_only_users_of_its_configuration(nodes):
+    c1, c2, c3 = nodes
+    c1.api.add_user("ann")
+    channel = connect_as_ann(c3).channel()
+    c1.pause(), c2.pause()
+    until(lambda: c3.metrics()["fairlead_cluster_cut_off"] == 1, "the partition")
+    with pytest.raises(pika.exceptions.AMQPConnectionError, match="majority"):
+        connect_as_ann(c3)
+    assert c3.connect().is_open and c3.api.get("whoami")["name"] == "guest"
+    with ThreadPoolExecutor(1) as pool:
+        listing = pool.submit(Client(c3, "ann:secret").request, "GET", "queues")
+        with pytest.raises(pika.exceptions.AMQPError):
+            channel.exchange_declare("late", durable=True)
+        assert listing.result()[0] == 503
+    for node in (c1, c2):
+        node.process.send_signal(signal.SIGCONT)
+    until(c3.is_ready, "the return of c3")
+    connect_as_ann(c3).channel().exchange_declare("later", durable=True)
+    assert {"late", "later"} & {it["name"] for it in c3.api.get("exchanges")} == {"later"}
+
+
+@pytest.mark.long
+def test_a_node_that_catches_up_by_a_snapshot_notices_a_replaced_user(nodes):
+    c1, c2, c3 = nodes
+    c1.api.add_user("ann")
+    connection = connect_as_ann(c3)
+    c3.pause()
+    until(lambda: c1.status()["leader"] not in (None, "c3") and c1.states()["c3"] == "silent", "c3 is missed")
+    c1.api.delete("users/ann")
+    c1.api.add_user("ann")
+    channel = c1.channel()
+    for number in range(4500):
+        channel.exchange_bind("amq.fanout", "amq.direct", str(number))
+    until(lambda: all(node.status()["log_entries"] < 4000 for node in (c1, c2)), "the logs are purged")
+    c3.process.send_signal(signal.SIGCONT)
+    c3.logs("snapshot of the Raft log")
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="was deleted"):
+        pump_until(connection, lambda: False, "the connection's end")
+
+
+def test_a_node_with_outdated_users_commits_no_change_for_them(nodes):
+    c1, c2, c3 = nodes
     c1.api.add_user("ann", tags="administrator")
     c1.api.put("queues/%2F/orders", durable=True)
     ann = Client(c3, "ann:secret")
@@ -28,7 +84,7 @@ def test_a_node_with_outdated_users_commits_no_change_for_them(members):
     ]
     with ThreadPoolExecutor(len(changes)) as pool:
         requests = [pool.submit(ann.request, *change) for change in changes]
-        # Requests that change nothing keep working during an outage.
+        # The users of the configuration keep working during an outage.
         assert c3.api.get("whoami")["name"] == "guest"
         until(lambda: c3.metrics()["fairlead_cluster_cut_off"] == 1, "the partition")
         for node in (c1, c2):
@@ -37,3 +93,22 @@ def test_a_node_with_outdated_users_commits_no_change_for_them(members):
     until(c3.is_ready, "the return of c3")
     c3.api.put("users/later", password="x", tags="")
     assert {it["name"] for it in c1.api.get("users")} == {"guest", "later"}
+
+
+def test_no_node_imports_a_deleted_user_again(members, tmp_path):
+    file = tmp_path / "definitions.json"
+    users = [{"name": name, "password": "guest", "tags": "administrator"} for name in ("guest", "fired")]
+    file.write_text(json.dumps({"users": users}))
+    c1, c2, c3 = nodes = members.planned(3)
+    for node in nodes:
+        node.settings["definitions"] = file
+    together(*start(*nodes))
+    c1.api.delete("users/fired")
+    file.write_text(json.dumps({"users": [*users, {"name": "hired", "password": "x", "tags": ""}]}))
+    c2.restart(signal.SIGTERM)
+    together(*nodes)
+    # The third node has no record of this user, as a new node has none of any.
+    c1.api.delete("users/hired")
+    c3.restart(signal.SIGTERM)
+    together(*nodes)
+    assert [it["name"] for it in c3.api.get("users")] == ["guest"]

@@ -203,7 +203,7 @@ def test_a_node_on_an_old_copy_does_not_vote(nodes):
     victim, first, second = with_queue(nodes, leader=1)
     data, copy, newest = (victim.folder / name for name in ("data", "copy", "newest"))
     victim.pause()
-    shutil.copytree(data, copy)
+    shutil.copytree(data, copy, ignore=shutil.ignore_patterns("fairlead.sock"))
     victim.process.send_signal(signal.SIGCONT)
     together(*nodes)
     # Only the victim and the leader get these messages.

@@ -23,7 +23,7 @@ def test_an_old_copy_is_refused_at_every_start(members, others):
     *peers, node = members.started(3)
     data, copy, newest = (node.folder / name for name in ("data", "copy", "newest"))
     node.pause()
-    shutil.copytree(data, copy)
+    shutil.copytree(data, copy, ignore=shutil.ignore_patterns("fairlead.sock"))
     node.process.send_signal(signal.SIGCONT)
     channel = together(*peers, node)[2].channel()
     channel.queue_declare("new", durable=True)

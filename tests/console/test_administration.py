@@ -3,6 +3,7 @@
 import json
 import re
 
+import pika
 import pytest
 
 from console import shop
@@ -63,6 +64,23 @@ def test_users_virtual_hosts_and_permissions(node, api, console):
     console.click("Delete app")
     console.submit("Delete user app", "Deleted user app.")
     assert [it["name"] for it in api.get("users") + api.get("vhosts")] == ["guest", "/"]
+
+
+def test_a_user_is_added_whole_and_a_new_password_can_close_its_connections(node, api, console):
+    console.open("access").click("Add user")
+    console.fill({"Name": "app", "Password": "secret", "Messages per second": "0"})
+    console.field("Grant full access to").select_option("/")
+    console.click("Save user")
+    assert [it["name"] for it in api.get("users")] == ["guest"]
+    console.fill({"Messages per second": "10"})
+    console.submit("Save user", "max-publish-rate: 10")
+    node.connect(credentials=pika.PlainCredentials("app", "secret"))
+    until(lambda: api.get("connections"), "the connection")
+    console.click("Edit app")
+    console.fill({"Password": "changed"})
+    console.role("checkbox", re.compile("^Close its open connections")).check()
+    console.submit("Save user", "Saved the user.")
+    assert "connection closed over HTTP" in node.log()
 
 
 @pytest.mark.parametrize("tab", ["policies", "operator_policies"])

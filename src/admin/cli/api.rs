@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::io::Read;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ureq::config::Config;
@@ -34,8 +35,17 @@ const PASSWORD: &str = "FAIRLEAD_PASSWORD";
 /// The broker's URL and the credentials for it.
 #[derive(Args, Clone, Debug)]
 pub struct Target {
-    /// The broker's HTTP or HTTPS URL
-    #[arg(long, value_name = "URL", default_value = DEFAULT_URL, env = "FAIRLEAD_URL", hide_env_values = true, global = true)]
+    /// The broker's HTTP or HTTPS URL [default: http://127.0.0.1:15672, or the local socket if there is no user]
+    #[allow(clippy::doc_markdown, rustdoc::bare_urls, reason = "this is the help text")]
+    #[arg(
+        long,
+        value_name = "URL",
+        default_value = "",
+        hide_default_value = true,
+        env = "FAIRLEAD_URL",
+        hide_env_values = true,
+        global = true
+    )]
     pub url: String,
     /// Log in as this user; the password can also be set in FAIRLEAD_PASSWORD
     #[arg(
@@ -49,6 +59,15 @@ pub struct Target {
     /// For https: a PEM file with the CA certificates to trust [default: those of the OS]
     #[arg(long, value_name = "FILE", env = "FAIRLEAD_CACERT", global = true)]
     pub cacert: Option<OsString>,
+}
+
+impl Target {
+    /// Without a URL and a user, this prefers the socket of a broker on this machine, where it needs no login.
+    pub(crate) fn connect(&self, find_socket: crate::FindSocket<'_>) -> Result<Api, CtlError> {
+        let is_unnamed = self.url.is_empty() && self.user.as_ref().is_none_or(String::is_empty);
+        let socket = is_unnamed.then(find_socket).flatten().filter(|path| UnixStream::connect(path).is_ok());
+        socket.map_or_else(|| Api::new(self), |path| Ok(Api::over_socket(path, TIMEOUT)))
+    }
 }
 
 /// Why a request failed.

@@ -78,8 +78,8 @@ impl Ctl {
     ///
     /// # Errors
     /// The broker does not answer or refuses, or the server is no broker.
-    pub fn run(self) -> Result<String, CtlError> {
-        self.action.run(&Api::new(&self.target)?, self.json)
+    pub fn run(self, find_socket: crate::FindSocket<'_>) -> Result<String, CtlError> {
+        self.action.run(&self.target.connect(find_socket)?, self.json)
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
             reader.get_mut().write_all(answer.as_bytes()).unwrap();
             request[0].clone()
         });
-        let result = Ctl { target: Target { url, user: None, cacert: None }, json, action }.run();
+        let result = Ctl { target: Target { url, user: None, cacert: None }, json, action }.run(&|| None);
         (result, server.join().unwrap())
     }
 
@@ -205,6 +205,6 @@ mod tests {
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let target = Target { url: format!("http://{free}"), user: None, cacert: None };
         let nobody = Ctl { target, json: false, action: all(Kind::Queues) };
-        assert!(matches!(nobody.run(), Err(CtlError::Unreachable { .. })));
+        assert!(matches!(nobody.run(&|| None), Err(CtlError::Unreachable { .. })));
     }
 }

@@ -35,6 +35,9 @@ pub const UNMET: u8 = 3;
 /// Finds the data directory. It is given the command's `--data-dir`, and fails with the configuration's errors.
 pub type FindDataDir<'a> = &'a dyn Fn(Option<String>) -> Result<PathBuf, String>;
 
+/// Finds the Unix socket of the broker that this machine's configuration describes.
+pub type FindSocket<'a> = &'a dyn Fn() -> Option<PathBuf>;
+
 /// A client command.
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "a doc comment on a variant would replace the help text of its type")]
@@ -55,10 +58,10 @@ pub enum Tool {
 
 impl Tool {
     /// Runs the command. Results go to standard output, and errors to standard error.
-    pub fn run(self, find_data_dir: FindDataDir<'_>) -> ExitCode {
+    pub fn run(self, find_data_dir: FindDataDir<'_>, find_socket: FindSocket<'_>) -> ExitCode {
         match self {
-            Tool::Ctl(ctl) => report(ctl.run()),
-            Tool::Journal(journal) => journal.run(find_data_dir),
+            Tool::Ctl(ctl) => report(ctl.run(find_socket)),
+            Tool::Journal(journal) => journal.run(find_data_dir, find_socket),
             Tool::Backup(backup) => backup.run(),
             Tool::Config(config) => config.run(),
             Tool::Stat(stat) => stat.run(),

@@ -126,7 +126,16 @@ pub(crate) enum Fault {
     /// This client gets no answer from the API without a login.
     #[error("authentication is required {0}; set management.anonymous_reads to allow reads without it")]
     LoginNeeded(UntrustedReason),
-    /// Clients on this machine may do a few things without a login, but not this.
+    /// The token for scrapes is not known.
+    #[error("metrics.token_file cannot be read: {0}")]
+    MetricsToken(std::io::Error),
+    /// This node of a cluster cannot know whether the user still has its access.
+    #[error(
+        "this node cannot reach a majority of its cluster, so it cannot confirm the user's access; use another node, a \
+         user of the configuration file, or this node's local socket"
+    )]
+    UserUnverified,
+    /// A client without a login may read, but not do this.
     #[error("authentication is required for this operation, even for local clients")]
     LoginNeededHere,
     /// The header `Authorization` cannot be used. The text says what was expected.
@@ -316,16 +325,17 @@ impl Fault {
             Fault::Backup(BackupError::NothingKept) => {
                 (StatusCode::PRECONDITION_FAILED, "precondition_failed")
             }
-            Fault::Backup(_) => (UNAVAILABLE, "unavailable"),
+            Fault::Backup(_) | Fault::UserUnverified => (UNAVAILABLE, "unavailable"),
             Fault::ExportRunning
             | Fault::SnapshotRunning(_)
             | Fault::StaleCursor
             | Fault::Duty(_)
             | Fault::Move(_) => (StatusCode::CONFLICT, "conflict"),
             Fault::NotOnDisk(_) | Fault::Ending => (UNAVAILABLE, "not_on_disk"),
-            Fault::Serialise(_) | Fault::Randomness(_) | Fault::ExportUnreadable(_) => {
-                (StatusCode::INTERNAL_SERVER_ERROR, "internal_error")
-            }
+            Fault::Serialise(_)
+            | Fault::Randomness(_)
+            | Fault::ExportUnreadable(_)
+            | Fault::MetricsToken(_) => (StatusCode::INTERNAL_SERVER_ERROR, "internal_error"),
             Fault::TooMuchUnread => (UNAVAILABLE, "too_much_unread"),
             Fault::SignOn(_) | Fault::Address(_) | Fault::Body(_) | Fault::Refused(_) | Fault::Command(_) => {
                 (StatusCode::BAD_REQUEST, "bad_request")

@@ -4,7 +4,6 @@
 //! of keys but not their values, so they reveal no secrets.
 
 use crate::AppState;
-use crate::access::Monitor;
 use crate::metrics::journal::{counter, gauge};
 use axum::Json;
 use axum::extract::State;
@@ -111,7 +110,7 @@ impl Configuration {
 }
 
 /// Handles `/api/configuration`.
-pub(crate) async fn configuration(State(state): State<AppState>, _: Monitor) -> Json<ConfigurationStatus> {
+pub(crate) async fn configuration(State(state): State<AppState>) -> Json<ConfigurationStatus> {
     let Known { loaded, refused, .. } = state.options.configuration.known();
     let Loaded { files, at, waiting_for_restart } = loaded;
     Json(ConfigurationStatus { files, loaded_at: at, error: refused, waiting_for_restart })

@@ -3,7 +3,6 @@
 //! It also passes the errors of sessions, which the findings read together with the refusals.
 
 use crate::AppState;
-use crate::access::Administrator;
 use crate::answers::Answer;
 use crate::api::pages::{List, Paging};
 use crate::peers::{self, Gathered, PeerRequest};
@@ -183,7 +182,6 @@ pub(crate) fn latest(node: &str, refused: Option<bool>) -> Vec<Event> {
 
 pub(crate) async fn all(
     State(state): State<AppState>,
-    _: Administrator,
     Query(EventQuery { refused }): Query<EventQuery>,
     paging: Paging,
 ) -> Answer<Gathered<List<Event>>> {

@@ -106,6 +106,8 @@ pub struct Options {
     pub data_dir: Option<PathBuf>,
     /// At most this many queues have metrics of their own. The rest are only in the sums.
     pub queue_metrics: usize,
+    /// The file with the token that a scrape needs to see the names of objects.
+    pub metrics_token_file: Option<PathBuf>,
     /// The bytes that all requests together may use.
     pub request_memory: u64,
     /// Returns the number of spans that could not be exported.
@@ -133,7 +135,7 @@ pub struct Options {
 /// Which clients need no login.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trust {
-    /// Clients on this machine may read, purge, close connections, end branches and make snapshots.
+    /// Clients on this machine may read. Until the broker has its own users, they may also purge and maintain.
     pub loopback: bool,
     /// Everybody may read.
     pub anonymous_reads: bool,
@@ -245,6 +247,7 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         .layer(from_fn_with_state(state.clone(), identify));
     routes::metrics()
         .into_router()
+        .route_layer(from_fn_with_state(state.clone(), metrics::names::withhold))
         .layer(from_fn_with_state(unread, port::unread::limit_unread))
         .merge(routes::probes().into_router())
         .method_not_allowed_fallback(api::no_method)

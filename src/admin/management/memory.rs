@@ -1,7 +1,6 @@
 //! The memory of this process and its holders, for `/api/memory` and the metrics.
 
 use crate::AppState;
-use crate::access::Monitor;
 use crate::answers::Answer;
 use crate::api::pages::{One, Paging};
 use crate::metrics::MetricsError;
@@ -24,11 +23,7 @@ fn measure(state: &AppState) -> MemoryBudget {
 }
 
 /// Shows the memory of this node.
-pub(crate) async fn show(
-    State(state): State<AppState>,
-    _: Monitor,
-    paging: Paging,
-) -> Answer<One<MemoryBudget>> {
+pub(crate) async fn show(State(state): State<AppState>, paging: Paging) -> Answer<One<MemoryBudget>> {
     paging.one(|_| measure(&state))
 }
 

@@ -3,7 +3,7 @@
 //! A snapshot can take longer than an HTTP connection may last, so one request starts it and later requests poll its state.
 
 use crate::AppState;
-use crate::access::{Monitor, Operator};
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
 use crate::openapi::{Operation, Output};
@@ -125,14 +125,14 @@ impl Snapshots {
 }
 
 /// Shows the state of the last snapshot.
-pub(crate) async fn progress(State(state): State<AppState>, _: Monitor) -> Json<Progress> {
+pub(crate) async fn progress(State(state): State<AppState>) -> Json<Progress> {
     Json(state.snapshots.get())
 }
 
 /// Starts a snapshot. The body's `folder` is a path on the broker's machine.
 pub(crate) async fn begin(
     State(state): State<AppState>,
-    Operator(by): Operator,
+    By(by): By,
     body: Body<NewSnapshot>,
 ) -> Answer<Started> {
     let NewSnapshot { folder } = body.parse()?;

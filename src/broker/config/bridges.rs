@@ -37,6 +37,8 @@ pub struct Bridges {
     pub files: Option<PathBuf>,
     /// The file with the key for stored passwords.
     pub key_file: Option<PathBuf>,
+    /// Whether administrators of tokens and backends may own bridges.
+    pub outlive_logins: bool,
     /// Whether the bridges of the definitions file start without being resumed.
     pub start_imported: bool,
     /// The addresses of the qpidd brokers that may propagate bindings.
@@ -71,6 +73,7 @@ impl Bridges {
             allowed_hosts: section.values("allowed_hosts", |value| text(value)?.parse()),
             files: path("files"),
             key_file: path("key_file"),
+            outlive_logins: section.required("outlive_logins", boolean),
             start_imported: section.required("start_imported", boolean),
             qpid_peers: section.values("qpid_peers", network),
             remotes,

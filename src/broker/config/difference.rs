@@ -5,12 +5,13 @@ use crate::config::yaml::section::Shown;
 use std::collections::BTreeSet;
 
 /// Keys and sections that a running broker accepts. All others wait for the next start.
-const RELOADED: [&str; 40] = [
+const RELOADED: [&str; 41] = [
     "amqp_1_0",
     "authentication",
     "bridges.allowed_hosts",
     "bridges.files",
     "bridges.key_file",
+    "bridges.outlive_logins",
     "bridges.qpid_peers",
     "bridges.remotes",
     "bridges.routes",

@@ -151,6 +151,8 @@ pub struct Metrics {
     pub rabbitmq_listener: Option<SocketAddr>,
     /// Whether `/metrics` at that address has a series for each object.
     pub per_object: bool,
+    /// The file with the token that a scrape needs to see the names of objects.
+    pub token_file: Option<PathBuf>,
 }
 
 /// Management over HTTP, and inside AMQP 0-10.
@@ -165,8 +167,8 @@ pub struct Management {
     pub anonymous_reads: bool,
     /// Whether the web console is served.
     pub console: bool,
-    /// The path of the Unix socket for the broker's own user.
-    pub socket: Option<PathBuf>,
+    /// The path of the Unix socket for the broker's own user, or `auto`. See [`Config::socket`].
+    socket: Option<PathBuf>,
 }
 
 /// Reads the configuration: the defaults, the files that `overrides` names, and the other overrides. For a
@@ -195,6 +197,17 @@ fn parse_text(name: &Arc<str>, text: &str) -> Result<Node, Problem> {
 }
 
 impl Config {
+    /// The path of the Unix socket, if there is one, and whether it is the default.
+    #[must_use]
+    pub fn socket(&self) -> Option<(PathBuf, bool)> {
+        let path = self.management.socket.as_ref()?;
+        Some(if path.as_os_str() == "auto" {
+            (self.data_dir.join("fairlead.sock"), true)
+        } else {
+            (path.clone(), false)
+        })
+    }
+
     fn read(root: &Section) -> Config {
         let limits = root.section("limits", Limits::read);
         let bounds = limits.topology();
@@ -287,6 +300,10 @@ impl Management {
 impl Metrics {
     fn read(section: &Section) -> Metrics {
         Metrics {
+            token_file: section
+                .optional("token_file", text)
+                .filter(|path| !path.is_empty())
+                .map(PathBuf::from),
             queues_in_detail: section.required("queues_in_detail", integer(0..=1_000_000)),
             rabbitmq_listener: listeners::optional_address(section, "rabbitmq_listener"),
             per_object: section.required("per_object", boolean),

@@ -42,9 +42,12 @@ pub struct Overrides {
     /// Log format: text, json or auto
     #[arg(long, value_name = "FORMAT", env = "FAIRLEAD_LOG_FORMAT")]
     pub log_format: Option<String>,
-    /// Serve the HTTP API without a login on a Unix socket at this path, for rabbitmqctl
+    /// Serve the HTTP API without a login on a Unix socket at this path, which `ctl` and rabbitmqctl then use
     #[arg(long, value_name = "PATH", env = "FAIRLEAD_SOCKET")]
     pub socket: Option<String>,
+    /// Show the names of queues only to scrapes that send the token in this file
+    #[arg(long, value_name = "FILE", env = "FAIRLEAD_METRICS_TOKEN_FILE")]
+    pub metrics_token_file: Option<String>,
     /// RabbitMQ's configuration, which comes before all files.
     #[arg(skip)]
     pub rabbitmq: Option<super::rabbitmq::Translation>,
@@ -72,6 +75,11 @@ impl Overrides {
             (&self.node_name, &["cluster", "name"], "--node-name or FAIRLEAD_NODE_NAME"),
             (&self.zone, &["cluster", "zone"], "--zone or FAIRLEAD_ZONE"),
             (&self.socket, &["management", "socket"], "--socket or FAIRLEAD_SOCKET"),
+            (
+                &self.metrics_token_file,
+                &["metrics", "token_file"],
+                "--metrics-token-file or FAIRLEAD_METRICS_TOKEN_FILE",
+            ),
             (&self.memory_limit, &["memory", "limit"], "--memory-limit or FAIRLEAD_MEMORY_LIMIT"),
             (&self.log, &["logging", "level"], "--log or FAIRLEAD_LOG"),
             (&self.log_format, &["logging", "format"], "--log-format or FAIRLEAD_LOG_FORMAT"),

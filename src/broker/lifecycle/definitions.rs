@@ -52,20 +52,20 @@ pub(super) fn update_first_user(
     Ok(())
 }
 
-/// Deletes the stored users whose names the configuration has taken over, once a node has joined its cluster. Otherwise
-/// the removal of a user from the file would bring back an earlier password and earlier tags.
-pub(super) fn delete_hidden_users(broker: &Arc<Broker>) {
-    let broker = Arc::clone(broker);
+/// Deletes the stored access that the configuration hides or has left behind, once a node has joined its cluster. Otherwise
+/// a later change of the file would bring back an earlier password, permission or bridge.
+pub(super) fn retire_users(broker: &Arc<Broker>, bridges: &Arc<Bridges>) {
+    let (broker, bridges) = (Arc::clone(broker), Arc::clone(bridges));
     tokio::spawn(async move {
         broker.joined().await;
-        for user in broker.administration().hidden_users() {
-            match broker.administration().administer(Command::DeleteUser { name: user.clone() }, None).await {
+        for user in broker.administration().retired_users(&bridges.definitions().owners()) {
+            match broker.administration().administer(Command::RetireUser { name: user.clone() }, None).await {
                 Ok(_) => {
                     tracing::info!(target: "audit", audit = "change", user, "stored user replaced by the configuration")
                 }
                 Err(fault) => tracing::warn!(
                     user,
-                    "the configuration hides a stored user, which could not be deleted: {fault}"
+                    "the configuration hides stored access, which could not be deleted: {fault}"
                 ),
             }
         }

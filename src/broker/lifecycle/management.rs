@@ -69,10 +69,15 @@ pub(super) fn listen(config: &Config, startup: &Arc<StartupServer>) -> Result<Jo
         startup.listeners.add(name, &listener, None);
         tasks.spawn(fairlead_management::serve_websocket_port(listener, Arc::clone(startup), protocol));
     }
-    if let Some(path) = &config.management.socket {
-        let socket = ControlSocket::open(path)
-            .map_err(|source| StartError::Listener { key: "management.socket", source })?;
-        tasks.spawn(fairlead_management::serve_socket(socket, Arc::clone(startup)));
+    if let Some((path, is_default)) = config.socket() {
+        match ControlSocket::open(&path) {
+            Ok(socket) => _ = tasks.spawn(fairlead_management::serve_socket(socket, Arc::clone(startup))),
+            // Some file systems have no sockets, and the path of a socket is short.
+            Err(error) if is_default => {
+                tracing::warn!(%error, "there is no local socket: set management.socket to another path")
+            }
+            Err(source) => return Err(StartError::Listener { key: "management.socket", source }),
+        }
     }
     Ok(tasks)
 }

@@ -290,7 +290,7 @@ async fn serve(
     if cluster.is_none() {
         definitions::import((&config.definitions, config.skip_unchanged_definitions), (broker, bridges), "")?;
     }
-    definitions::delete_hidden_users(broker);
+    definitions::retire_users(broker, bridges);
     warn_if_open(config);
     config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));
@@ -500,6 +500,7 @@ fn http_options(
         bridges: Arc::clone(&service.bridges),
         mqtt_owner: Some(Arc::clone(&service.mqtt_commands) as _),
         data_dir: Some(current.config().data_dir.clone()),
+        metrics_token_file: current.config().metrics.token_file.clone(),
         amqp: Some(amqp),
         queue_metrics: current.config().metrics.queues_in_detail as usize,
         request_memory: translate::request_memory(current.config()),

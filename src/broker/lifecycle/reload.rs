@@ -42,7 +42,7 @@ enum ReloadError {
     #[error("{0} has become empty, expected settings, or {{}} for the defaults")]
     Emptied(Arc<str>),
     /// The list of users is gone, as in a partly written file.
-    #[error("no file sets users any more, expected a list, or a restart to return to the default user guest")]
+    #[error("no file sets users any more, expected a list, or a restart to run without one")]
     UsersGone,
 }
 
@@ -179,7 +179,7 @@ impl<'a> CurrentConfig<'a> {
         self.status.set_message_size(translate::message_size(&new));
         self.status.set_retained_limits(translate::retained_limits(&new));
         self.trust.send_replace(translate::trust(&new));
-        super::definitions::delete_hidden_users(&service.broker);
+        super::definitions::retire_users(&service.broker, &service.bridges);
         let known = self.config.warnings();
         new.warnings().difference(&known).take(MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
         let lines = Config::difference(&self.config, &new);

@@ -40,6 +40,7 @@ pub fn bridges(config: &Config) -> Result<service::Settings, BridgeKeyError> {
         identity: bridges.identity,
         allowed_hosts: bridges.allowed_hosts,
         files: bridges.files,
+        outlive_logins: bridges.outlive_logins,
         start_imported: bridges.start_imported,
         remotes: bridges.remotes,
         routes: bridges.routes,
@@ -302,8 +303,7 @@ pub fn detached_limits(config: &Config) -> DetachedLimits {
 
 /// Which HTTP clients need no login.
 pub fn trust(config: &Config) -> Trust {
-    let Management { trust_loopback, anonymous_reads, publish_interval: _, console: _, socket: _ } =
-        config.management;
+    let Management { trust_loopback, anonymous_reads, .. } = config.management;
     Trust { loopback: trust_loopback, anonymous_reads }
 }
 

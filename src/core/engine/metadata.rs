@@ -4,7 +4,7 @@
 //! Readers load an immutable snapshot. A change is decided on the newest snapshot, recorded in the journal and then
 //! published.
 
-use crate::model::{AdministeredChange, AdministeredState, Holder, Limit};
+use crate::model::{AdministeredChange, AdministeredState, Directory, Holder, Limit};
 use crate::runtime::Runtime;
 use crate::store::Store;
 use arc_swap::{ArcSwap, Guard};
@@ -45,6 +45,11 @@ impl Metadata {
     /// The published state.
     pub(crate) fn load(&self) -> Guard<Arc<AdministeredState>> {
         self.current.load()
+    }
+
+    /// Reads the current users.
+    pub(crate) fn directory<R>(&self, read: impl FnOnce(Directory<'_>) -> R) -> R {
+        read(Directory { settings: &self.runtime.settings(), state: &self.current.load() })
     }
 
     /// The state with every change that the journal may have. A checkpoint must save this one.

@@ -163,9 +163,12 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         if self.deferral.is_some() {
             self.budget.limit_for_replication(engine.topology().map_or(0, |topology| topology.queue_count()));
         }
+        if let Some(rate) = engine.rate_limit() {
+            self.budget.limit_for_rate(rate);
+        }
     }
 
-    /// Whether the last turn has left input unhandled because it had filled so many queues.
+    /// Whether the last turn has left input unhandled because it had filled so many queues, or exceeded a rate limit.
     pub(crate) fn has_spent_budget(&self) -> bool {
         self.budget.is_spent()
     }
@@ -220,6 +223,9 @@ impl<A: Adapter, S: Sessions<A>> Driver<A, S> {
         };
         self.budget.record(publishes.len(), enqueued);
         self.limit_batch(engine);
+        if engine.rate_limit().is_some() && engine.pause_if_over_rate(now) {
+            self.budget.end_turn();
+        }
         self.has_used_engine = true;
     }
 

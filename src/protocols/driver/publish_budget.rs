@@ -39,6 +39,16 @@ impl PublishBudget {
         self.batch = self.batch.min((MAX_REPLICATED / queues.max(1)).max(LEAST_REPLICATED_BATCH));
     }
 
+    /// Shortens the next batch to what a limit of this many messages per second allows in a tenth of a second.
+    pub fn limit_for_rate(&mut self, rate: u64) {
+        self.batch = self.batch.min(usize::try_from(rate / 10).unwrap_or(usize::MAX).max(1));
+    }
+
+    /// Makes the rest wait for the next turn.
+    pub fn end_turn(&mut self) {
+        self.enqueued = MAX_ENQUEUED;
+    }
+
     /// How many more publishes fit into a batch that has `collected`.
     #[inline]
     #[must_use]

@@ -15,6 +15,7 @@ mod port;
 use agent::Agent;
 use fairlead_engine::Broker;
 use fairlead_kernel::{ConnectionId, QueueId, Time};
+use fairlead_mqtt::owner::Author;
 use fairlead_mqtt::owner::{
     Action, Answer, Command, Epoch, INBOX, Link, Outcome, RETAINED, Requests, SESSIONS,
 };
@@ -115,7 +116,11 @@ impl Link for Submissions {
         limit.saturating_sub(bridging.limits_and_depth(vhost, INBOX).map_or(0, |(_, depth)| depth.bytes))
     }
 
-    fn submit(&self, vhost: &str, command: Command) {
+    fn submit(&self, vhost: &str, mut command: Command) {
+        if let Action::Open { will: Some(_), author, .. } = &mut command.action {
+            let user = self.broker.hosting().user_of(command.epoch.connection);
+            author.0 = user.map(|(user, id)| Box::new(Author { user: user.to_string(), id }));
+        }
         let submitted = (vhost.to_owned(), Command { at: self.broker.clock().now(), ..command });
         let mut waiting = self.waiting.lock();
         waiting.commands.push(submitted);

@@ -227,6 +227,7 @@ impl Owner {
         if is_redelivered && !self.is_replicated && matches!(command.action, Action::Read { .. }) {
             decision.outcome = Outcome::Unavailable;
         }
+        self.drop_forbidden_will(&command.client, &mut decision);
         if decision.ends_session {
             self.deletions.add(&command.client);
         }
@@ -238,6 +239,16 @@ impl Owner {
             Place { position, stamp: Position { series, ..position }, id },
             now,
         );
+    }
+
+    fn drop_forbidden_will(&self, client_id: &str, decision: &mut Decision) {
+        let Some((author, will)) = decision.author.as_ref().zip(decision.message.as_ref()) else { return };
+        let (hosting, user) = (self.port.broker.hosting(), &*author.user);
+        if !hosting.may_publish((user, author.id, client_id), &self.vhost, (&will.exchange, &will.key)) {
+            let vhost = &*self.vhost;
+            tracing::warn!(target: "audit", audit = "refusal", user, vhost, client_id, "a will is discarded: its user may no longer publish it");
+            decision.message = None;
+        }
     }
 
     fn check_connections(&mut self, commands: &mut Vec<Command>, now: Time) {

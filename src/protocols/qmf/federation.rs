@@ -10,7 +10,6 @@ use fairlead_bridge::definition::{Component, from_json};
 use fairlead_bridge::pump::Key;
 use fairlead_bridge::service::{Error, LinkMonitor, LinkState, Listed, Owner, Proposal, Start};
 use fairlead_engine::Caller;
-use fairlead_kernel::Refusal;
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use std::collections::VecDeque;
@@ -67,13 +66,7 @@ fn number<T: TryFrom<u64> + Default>(arguments: &Fields, name: &str) -> T {
 }
 
 fn owner_of(caller: &Caller) -> Result<Owner, Fault> {
-    const WHAT: &str = "changing links and routes";
-    caller.permit_operation(WHAT)?;
-    let owner = caller
-        .identity()
-        .map_or(Some(Owner::Anonymous), |(user, has_token)| Owner::of_administrator(&user, has_token));
-    Ok(owner
-        .ok_or_else(|| Refusal::Forbidden(format!("{WHAT}, which requires the user tag 'administrator',")))?)
+    Ok(caller.as_administrator("changing links and routes")?)
 }
 
 impl Federation {

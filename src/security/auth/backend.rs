@@ -66,6 +66,9 @@ pub trait Account: Debug + Send + Sync {
     /// Whether the login, its virtual host and its consumers are checked again for as long as they are in use.
     fn is_rechecked(&self) -> bool;
 
+    /// Whether the backend accepts the user's name in any case and width.
+    fn ignores_spelling(&self) -> bool;
+
     /// For [`Permissions::Asked`]: whether the user may use a virtual host, or has a permission in it. This blocks for a
     /// limited time unless the answer is cached. `None` if the backend gives no answer.
     fn answer(&self, vhost: &str, need: Option<&Need<'_>>) -> Option<bool>;

@@ -217,6 +217,13 @@ pub fn is_local_connection(peer: SocketAddr, local: SocketAddr) -> bool {
     [peer, local].iter().all(|address| address.ip().to_canonical().is_loopback())
 }
 
+/// One form for all spellings of a name that an LDAP directory takes to be equal. Spec: RFC 4518, clause 2.
+#[must_use]
+pub fn folded_name(name: &str) -> String {
+    let folded = stringprep::nameprep(name).map_or_else(|_| name.to_lowercase(), Into::into);
+    Vec::from_iter(folded.split_whitespace()).join(" ")
+}
+
 /// The name of a refused user for the log. A token that was sent in place of the name is left out.
 #[must_use]
 pub fn for_log(name: &str) -> &str {

@@ -130,6 +130,15 @@ impl Rights {
         }
     }
 
+    /// Whether nothing restricts the topics of a user who has this permission to read.
+    #[must_use]
+    pub fn read_any_topic(&self, need: &Need<'_>) -> bool {
+        match &self.0 {
+            Source::Patterns { topics, .. } => topics.iter().all(|topic| matches!(topic.read, Names::All)),
+            Source::Scopes(_) | Source::Asked(..) => self.allow_any_key(need),
+        }
+    }
+
     /// Whether the user has this permission. An exchange without topic permissions takes every key.
     #[must_use]
     pub fn allows(&self, need: &Need<'_>) -> bool {

@@ -4,6 +4,7 @@
 //! reaches into the topics of another.
 
 use crate::token;
+use percent_encoding::percent_decode_str;
 
 const USER: &str = "{username}";
 const VHOST: &str = "{vhost}";
@@ -57,9 +58,21 @@ pub fn scope_of_user(scope: &str, user: &str) -> Option<String> {
     }
     let parts = scope.split('/').enumerate().map(|(index, part)| match index {
         2 => in_scope(part, USER, level(user).as_deref()),
-        _ => in_scope(part, USER, Some(user)),
+        _ => in_scope(part, USER, is_delimited(part, user).then_some(user)),
     });
     Some(parts.collect::<Option<Vec<_>>>()?.join("/"))
+}
+
+/// Whether a character that the name lacks separates each `{username}` from the stars beside it. Otherwise the pattern
+/// of one user could match the names of another.
+fn is_delimited(pattern: &str, user: &str) -> bool {
+    let decoded = |text| percent_decode_str(text).decode_utf8_lossy();
+    let separates = |sign: Option<char>| sign.is_some_and(|sign| !user.contains(sign));
+    pattern.match_indices(USER).all(|(at, _)| {
+        let (before, after) = (pattern[..at].rsplit_once('*'), pattern[at + USER.len()..].split_once('*'));
+        before.is_none_or(|(_, text)| separates(decoded(text).chars().next_back()))
+            && after.is_none_or(|(text, _)| separates(decoded(text).chars().next()))
+    })
 }
 
 /// Fills `{vhost}` into the name and the key of a scope. `None` if the scope then allows nothing.
@@ -141,6 +154,22 @@ mod tests {
             ("#", "home.#.door", false),
         ] {
             assert_eq!(may_bind(user, key), [expected; 3], "{user} {key}");
+        }
+    }
+
+    #[test]
+    fn a_scope_grants_nothing_to_a_name_that_contains_its_separator() {
+        for (scope, user, is_granted) in [
+            ("read:*/{username}.*", "ann", true),
+            ("read:*/{username}.*", "ann.lee", false),
+            ("read:*/{username}%2E*", "ann.lee", false),
+            ("read:*/{username}:*", "ann.lee", true),
+            ("read:*/{username}.jobs", "ann.lee", true),
+            ("read:*/*-{username}", "ann-lee", false),
+            ("read:{username}-*/*", "ann-lee", false),
+            ("read:*/{username}*", "ann", false),
+        ] {
+            assert_eq!(scope_of_user(scope, user).is_some(), is_granted, "{scope} {user}");
         }
     }
 

@@ -10,7 +10,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Clients choose the names and routing keys, so the number of answers needs a limit.
 const MAX_ANSWERS: usize = 1024;
@@ -76,8 +76,8 @@ struct State {
     uses: u64,
     /// The value of `uses` at the last round.
     uses_at_round: u64,
-    /// Whether the last round has got no answer for this login.
-    is_unchecked: bool,
+    /// The first of the latest rounds that have all got no answer for this login.
+    unchecked_since: Option<Instant>,
 }
 
 pub(crate) struct CachedLogin {
@@ -96,7 +96,7 @@ impl CachedLogin {
             answers: HashMap::new(),
             uses: 0,
             uses_at_round: 0,
-            is_unchecked: false,
+            unchecked_since: None,
         };
         CachedLogin { login, is_rechecked, gate: Arc::clone(gate), state: Mutex::new(state) }
     }
@@ -134,8 +134,11 @@ impl CachedLogin {
         }
     }
 
-    pub(crate) fn set_unchecked(&self, is_unchecked: bool) {
-        self.state.lock().is_unchecked = is_unchecked;
+    /// Records whether a round has got its answers. Returns for how long none has.
+    pub(crate) fn note_round(&self, has_answers: bool, now: Instant) -> Duration {
+        let since = &mut self.state.lock().unchecked_since;
+        *since = since.or(Some(now)).filter(|_| !has_answers);
+        since.map_or(Duration::ZERO, |since| now.duration_since(since))
     }
 
     /// Whether connections have used an answer since the last round.
@@ -199,7 +202,9 @@ impl CachedLogin {
                 (answer.is_allowed, answer.is_stale)
             });
             match known {
-                Some((is_allowed, is_stale)) if !is_stale || state.is_unchecked => return Some(is_allowed),
+                Some((is_allowed, is_stale)) if !is_stale || state.unchecked_since.is_some() => {
+                    return Some(is_allowed);
+                }
                 _ => (Arc::clone(grant), known.is_some_and(|(is_allowed, _)| is_allowed)),
             }
         };
@@ -236,6 +241,10 @@ impl Account for AccountAt {
 
     fn is_rechecked(&self) -> bool {
         self.shared.is_rechecked
+    }
+
+    fn ignores_spelling(&self) -> bool {
+        self.shared.gate.service.ignores_spelling()
     }
 
     fn answer(&self, vhost: &str, need: Option<&Need<'_>>) -> Option<bool> {

@@ -16,6 +16,7 @@ const MAX_NAME_BYTES: usize = 255;
 pub(crate) struct Cache {
     gate: Arc<Gate>,
     cache_time: Duration,
+    outage_limit: Duration,
     rechecks_connections: bool,
     /// The key also says whether the login is checked again. Every round removes the logins that are not in use.
     logins: Mutex<HashMap<(Login, bool), Arc<CachedLogin>>>,
@@ -27,12 +28,12 @@ impl Cache {
     pub(crate) fn new(
         name: &'static str,
         service: Box<dyn Service>,
-        cache_time: Duration,
+        (cache_time, outage_limit): (Duration, Duration),
         recheck: bool,
     ) -> Cache {
         let (gate, logins, withdrawn) =
             (Arc::new(Gate::new(name, service)), Mutex::default(), Mutex::default());
-        Cache { gate, cache_time, rechecks_connections: recheck, logins, withdrawn }
+        Cache { gate, cache_time, outage_limit, rechecks_connections: recheck, logins, withdrawn }
     }
 
     /// A login that is in use must stay in the map, or nothing would check it again.
@@ -134,7 +135,8 @@ impl Cache {
         let (rechecked, others): (Vec<_>, Vec<_>) =
             in_use.into_iter().partition(|cached| cached.is_rechecked);
         others.iter().for_each(|cached| cached.expire_answers());
-        let mut outcome = round::run(&rechecked, &|login| self.is_withdrawn(login, now), changed, now);
+        let mut outcome =
+            round::run(&rechecked, &|login| self.is_withdrawn(login, now), changed, (now, self.outage_limit));
         self.withdrawn.lock().extend(outcome.refused.into_iter().map(|login| (login, now)));
         // Connections then look up what they still depend on, which tells the next round what is in use.
         if has_used_answers {
@@ -148,7 +150,7 @@ impl Cache {
                 logins,
                 user,
                 reason,
-                "logins could not be checked again, and keep their permissions"
+                "logins could not be checked again, and keep their permissions up to auth_backends.outage_limit"
             );
         }
         if self.rechecks_connections && !self.cache_time.is_zero() && now.elapsed() > self.cache_time / 2 {

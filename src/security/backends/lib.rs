@@ -1,7 +1,7 @@
 //! Checks logins and permissions with an HTTP service or an LDAP directory.
 //!
 //! A connection waits only for an answer that is not cached, and on a thread of its own. A background thread checks the
-//! logins and the answers that are in use again, so that withdrawn access ends, and keeps them while the service is away.
+//! logins and the answers that are in use again, so that withdrawn access ends, and keeps them for a while if the service is away.
 //!
 //! - `settings`: the configuration.
 //! - `http`, `ldap`: the two kinds of service.
@@ -75,6 +75,11 @@ trait Service: Send + Sync {
 
     /// Whether the service is told the client id and the virtual host of a login.
     fn knows_clients(&self) -> bool;
+
+    /// Whether the service accepts a name in any case and width.
+    fn ignores_spelling(&self) -> bool {
+        false
+    }
 }
 
 /// The configured backends, in their order.
@@ -98,7 +103,7 @@ impl Backends {
             };
             // Groups are read only with a login, so nothing else would notice that a user has left one.
             let recheck = settings.recheck || matches!(step, Step::Ldap(ldap) if !ldap.groups.is_empty());
-            Ok(Some(Arc::new(Cache::new(name, service, settings.cache, recheck))))
+            Ok(Some(Arc::new(Cache::new(name, service, (settings.cache, settings.outage_limit), recheck))))
         };
         Ok(Backends {
             steps: settings.order.iter().map(open).collect::<Result<_, String>>()?,

@@ -8,7 +8,7 @@ use crate::account::{CachedLogin, Login};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The number of logins that are checked at the same time.
 const THREADS: usize = 8;
@@ -34,6 +34,7 @@ pub(crate) struct Outcome {
 
 struct Round<'a> {
     now: Instant,
+    outage_limit: Duration,
     passwords: HashMap<Login, Mutex<Password>>,
     /// Whether a client has just had a login refused.
     is_refused: &'a (dyn Fn(&Login) -> bool + Sync),
@@ -45,10 +46,10 @@ pub(crate) fn run(
     logins: &[Arc<CachedLogin>],
     is_refused: &(dyn Fn(&Login) -> bool + Sync),
     changed: &(impl Fn() + Sync),
-    now: Instant,
+    (now, outage_limit): (Instant, Duration),
 ) -> Outcome {
     let passwords = logins.iter().map(|it| (it.login.of_any_client(), Mutex::default())).collect();
-    let round = Round { now, passwords, is_refused, outcome: Mutex::default() };
+    let round = Round { now, outage_limit, passwords, is_refused, outcome: Mutex::default() };
     // One queue serves all threads, so that a login for which the service is slow delays no other.
     let waiting = Mutex::new(logins.iter());
     let work =
@@ -73,9 +74,10 @@ impl Round<'_> {
             }
             Err(outage) => (false, Err(outage)),
         };
-        cached.set_unchecked(result.is_err());
+        let has_ended =
+            cached.note_round(result.is_ok(), self.now) > self.outage_limit && cached.record(None, self.now);
         self.outcome.lock().failures.extend(result.err().map(|outage| (cached.login.name.clone(), outage)));
-        has_changed
+        has_changed || has_ended
     }
 
     fn check_password(&self, cached: &CachedLogin) -> Result<bool, Outage> {

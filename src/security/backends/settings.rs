@@ -23,6 +23,8 @@ pub struct Settings {
     pub cache: Duration,
     /// Whether the logins and the consumers of open connections are checked again.
     pub recheck: bool,
+    /// How long a login in use keeps its access while it cannot be checked again.
+    pub outage_limit: Duration,
     /// The longest time for one question.
     pub timeout: Duration,
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const CACHE_TIME: Duration = Duration::from_secs(60);
+const OUTAGE_LIMIT: Duration = Duration::from_mins(15);
 
 #[derive(Default)]
 struct Script {
@@ -64,7 +65,7 @@ impl Fixture {
     fn with(cache_time: Duration, recheck: bool) -> Fixture {
         let script = Arc::<Mutex<Script>>::default();
         Fixture {
-            cache: Cache::new("test", Box::new(Arc::clone(&script)), cache_time, recheck),
+            cache: Cache::new("test", Box::new(Arc::clone(&script)), (cache_time, OUTAGE_LIMIT), recheck),
             script,
             now: Instant::now(),
         }
@@ -105,6 +106,26 @@ impl Fixture {
 
 fn may_read(account: &Arc<dyn Account>, queue: &str) -> bool {
     account.allows("/", Some(&Right::Read.queue(queue)))
+}
+
+#[test]
+fn access_ends_when_one_outage_has_lasted_too_long() {
+    let mut fixture = Fixture::new();
+    let account = fixture.log_in("secret").unwrap();
+    for (is_away, lasts, is_kept) in [
+        (true, OUTAGE_LIMIT / 2, true),
+        (false, OUTAGE_LIMIT, true),
+        (true, OUTAGE_LIMIT / 2, true),
+        (true, OUTAGE_LIMIT, false),
+    ] {
+        fixture.script.lock().is_away = is_away;
+        fixture.round();
+        fixture.now += lasts;
+        let has_changed = fixture.round();
+        assert_eq!((account.grant().is_some(), has_changed), (is_kept, !is_kept), "{is_away} {lasts:?}");
+    }
+    fixture.script.lock().is_away = false;
+    assert!(fixture.log_in("secret").is_ok());
 }
 
 #[test]

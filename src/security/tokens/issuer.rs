@@ -51,6 +51,8 @@ pub enum Kind {
     /// A user whose permissions are the token's scopes.
     #[default]
     OAuth2,
+    /// A user of the broker, whose name is all that the token proves.
+    Name,
     /// A service account. Its token has no scopes.
     Kubernetes,
 }

@@ -107,6 +107,7 @@ impl<'a> Jwt<'a> {
         }
         let scopes = match issuer.kind {
             Kind::OAuth2 => claims::scopes(&self.claims, issuer),
+            Kind::Name => Vec::new(),
             Kind::Kubernetes if user.starts_with(SERVICE_ACCOUNT) => Vec::new(),
             Kind::Kubernetes => return Err("the token does not belong to a service account"),
         };

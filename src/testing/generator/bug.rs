@@ -20,6 +20,12 @@ pub enum Bug {
     SessionDiscarded,
     /// A will does not replace the retained status of its client.
     WillNotRetained,
+    /// A revocation is confirmed, and not carried out.
+    RevocationForgotten,
+    /// A user that is deleted and created again keeps its identity.
+    UserIdReused,
+    /// An empty pattern for reading matches every name.
+    EmptyPatternMatches,
 }
 
 pub static PLANTED: OnceLock<Option<Bug>> = OnceLock::new();

@@ -1,5 +1,6 @@
 //! Runs a plan: its setup, its steps, and then the oracles.
 
+use crate::bug::Bug;
 use crate::client::Task;
 use crate::model::{Revoked, Right};
 use crate::oracle::{census, definitions, fate, memory, progress, reports, routes, service, truth, warnings};
@@ -264,11 +265,14 @@ impl World {
             Revocation::DeletePermissions => (format!("DELETE {CONTRACTOR_PERMISSIONS}"), ""),
             Revocation::DeleteUser | Revocation::ReplaceUser => (format!("DELETE {CONTRACTOR}"), ""),
         };
+        let is_skipped = Bug::RevocationForgotten.is_planted()
+            || (kind == Revocation::ReplaceUser && Bug::UserIdReused.is_planted());
+        let (request, body) = if is_skipped { (format!("GET {CONTRACTOR}"), "") } else { (request, body) };
         // A change waits for a node that has failed, and the cluster may then refuse it.
         let (status, _) = self.http_as(User::Administrator, self.healthy_node(), &request, body)?;
         let is_committed = (200..300).contains(&status);
         self.model.has_unknown_change |= !is_committed;
-        // A node that is cut off keeps the permissions that it last knew.
+        // The open connections of a node that is cut off keep the permissions that it last knew.
         let known_since =
             (is_committed && self.fault.is_none()).then(|| (self.model.messages.len(), self.now()));
         self.model.revoked = Some(Revoked { kind, is_committed, known_since });

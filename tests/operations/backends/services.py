@@ -91,7 +91,7 @@ class Directory:
     def __init__(self, folder, pair):
         self.root, self.folder, self.process = Path(provided("OPENLDAP")), folder, None
         self.plain, self.tls = free_address(), free_address()
-        self.names, self.groups = ["ann", "bob", "a*", "x,y"], {"shop": ["ann", "x,y"], "operators": ["ann"]}
+        self.names, self.groups = ["ann", "bob", "a*", "x,y", "ann.lee"], {"shop": ["ann", "x,y"], "operators": ["ann"]}
         self.environment = os.environ | {"LD_LIBRARY_PATH": ":".join(map(str, self.root.glob("**/lib/*-linux-gnu")))}
         schemas = "".join(f"include {self.root}/etc/ldap/schema/{name}.schema\n" for name in ["core", "cosine"])
         (folder / "slapd.conf").write_text(

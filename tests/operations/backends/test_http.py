@@ -187,6 +187,16 @@ def test_an_error_page_is_no_permission_and_is_logged_for_open_connections(start
     assert "404" in node.log()
 
 
+def test_open_connections_end_when_an_outage_lasts(start, service):
+    node = start(outage_limit="1 s")
+    connection = node.connect(**login("ann"))
+    service.status = 500
+    with pytest.raises(pika.exceptions.ConnectionClosedByBroker, match="login backend"):
+        pump_until(connection, lambda: False, "the connection's end")
+    service.status = 200
+    assert not is_refused(node, "ann")
+
+
 def test_a_user_of_the_service_does_not_become_the_internal_user_of_that_name(start, service):
     node, service.users["guest"] = start(), "policymaker"
     service.denied = {"secrets"}

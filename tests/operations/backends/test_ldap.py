@@ -64,6 +64,26 @@ def test_groups_give_permissions_and_names_stay_text(start, lookup):
     assert node.log().count(f"cn=gone,{BASE}") == 1
 
 
+def test_the_scope_of_one_name_never_has_the_queues_of_another(start):
+    node = start(scopes=["configure:*/{username}.*", "configure:*/{username}:*"])
+    assert [may_declare(node, "ann.lee", queue) for queue in ("ann.lee.jobs", "ann.lee:jobs")] == [False, True]
+    assert "contain its separator" in node.log()
+    with pytest.raises(AssertionError, match="expected a separator"):
+        start(scopes=["read:*/{username}*"])
+
+
+def test_all_spellings_of_a_name_share_its_limits(start):
+    node = start()
+    node.put("/api/users/Ann", {})
+    node.put("/api/user-limits/Ann/max-connections", {"value": 1})
+    first = node.connect(**login("ann"))
+    for spelling in ("ANN", "\uff41nn"):
+        with pytest.raises(pika.exceptions.AMQPConnectionError, match="limit"):
+            node.connect(**login(spelling))
+    first.close()
+    until(lambda: not is_refused(node, "ANN"), "the end of the first connection")
+
+
 def stomp_login(node, host, password):
     """The connection, if the login from this address succeeds."""
     client = socket.create_connection(("127.0.0.1", node.port), TIMEOUT, source_address=(f"127.0.0.{host}", 0))

@@ -79,12 +79,15 @@ def test_definitions_that_are_added_later_overwrite_the_default_user(make_node):
 
 
 @pytest.mark.parametrize("skips", [False, True])
-def test_a_deleted_user_returns_unless_unchanged_definitions_are_skipped(make_node, skips):
+def test_a_deleted_user_never_returns_and_a_queue_does_unless_unchanged_definitions_are_skipped(make_node, skips):
     conf = f"definitions.skip_if_unchanged = {str(skips).lower()}"
-    server = add_definitions(make_node(kind=Server), conf, users=[{"name": "ann", "password": "secret", "tags": ""}]).start()
+    users, queues = [{"name": "ann", "password": "secret", "tags": ""}], [{"name": "orders", "vhost": "/", "durable": True}]
+    server = add_definitions(make_node(kind=Server), conf, users=users, queues=queues).start()
     server.ctl("delete_user", "ann")
+    server.ctl("delete_queue", "orders")
     server.kill()
-    assert ("ann" in server.start().ctl("list_users")) != skips
+    assert "ann" not in server.start().ctl("list_users")
+    assert ("orders" in server.ctl("list_queues")) != skips
 
 
 def test_the_last_of_two_permissions_counts_at_every_start(make_node):

@@ -69,6 +69,7 @@ def test_limits_lost_dead_letters_an_alarm_and_a_refused_file_are_reported_to_th
     assert found(user) == of_queues | {alarm}
     api.delete("permissions/%2F/user")
     assert [(it["code"], it["related"]) for it in user.get("findings")] == [("memory_alarm", [])]
+    assert "holder" in first["summary"] and "holder" not in user.get("findings")[0]["summary"]
     api.delete("queues/%2F/large")
     node.configure(json.dumps(settings))
     until(lambda: not found(api) & {alarm, refused}, "the end of both findings", pause=0.2)

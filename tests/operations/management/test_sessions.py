@@ -117,7 +117,7 @@ def test_a_reload_ends_the_sessions_of_changed_users(make_node, configuration):
     assert (kept.status(), removed.status()) == (200, 401)
     kept.put("users/made", tags="")
     assert {user["name"]: user["source"] for user in kept.get("users")} == {"kept": "file", "changed": "file", "made": "api"}
-    assert rights(Client(node, None)) == {"read", "monitor", "purge", "close_connections", "maintain"}
+    assert rights(Client(node, None)) == {"read", "monitor"}
 
 
 def test_rights_follow_tags_and_permissions(node, api):

@@ -136,7 +136,7 @@ def upgrade_status(way):
 
 def test_requests_without_a_login_and_websockets_need_two_loopback_addresses(make_node):
     pod = make_node("topology: {queues: [{name: orders}]}\n", kind=Pod).start()
-    for host, expected in ((LOOPBACK, [200, 200, 101]), (POD, [401, 401, 403])):
+    for host, expected in ((LOOPBACK, [200, 401, 101]), (POD, [401, 401, 403])):
         with pod.sidecar(host) as way:
             statuses = [Client(way, None).request(*request)[0] for request in (("GET", "queues"), ("DELETE", "queues/%2F/orders/contents"))]
             assert [*statuses, upgrade_status(way)] == expected, host

@@ -124,8 +124,8 @@ def test_a_token_has_rights_but_cannot_start_a_session(broker, issuer):
 def test_loopback_without_a_login(start, connect):
     broker = start()
     connect(Http, broker, "admin").declare_queue("orders")
-    assert broker.request("GET", "/api/queues")[0] == broker.request("DELETE", "/api/queues/%2F/orders/contents")[0] == 200
-    assert broker.request("DELETE", "/api/queues/%2F/orders")[0] == 401
+    assert broker.request("GET", "/api/queues")[0] == 200
+    assert broker.request("DELETE", "/api/queues/%2F/orders/contents")[0] == broker.request("DELETE", "/api/queues/%2F/orders")[0] == 401
     for path in ("users", "permissions", "topic-permissions", "user-limits", "vhosts/%2F/topic-permissions"):
         assert broker.request("GET", f"/api/{path}")[0] == 401, path
 

@@ -20,6 +20,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -114,8 +115,12 @@ impl Restore {
             return Ok(Some(outcome));
         }
         for entry in fs::read_dir(directory).map_err(failed("list", directory))? {
-            let name = entry.map_err(failed("list", directory))?.file_name();
-            if !["lost+found", UNFINISHED_RESTORE, RECEIPT].iter().any(|allowed| name == *allowed) {
+            let entry = entry.map_err(failed("list", directory))?;
+            // A broker that was killed leaves its socket behind.
+            let (name, is_socket) = (entry.file_name(), entry.file_type().is_ok_and(|it| it.is_socket()));
+            if !is_socket
+                && !["lost+found", UNFINISHED_RESTORE, RECEIPT].iter().any(|allowed| name == *allowed)
+            {
                 return refuse(format!("contains {}", name.display()));
             }
         }

@@ -1,7 +1,8 @@
 //! The commands that create a data directory: `snapshot`, `merge` and `salvage`.
 
 use super::{Failure, READERS};
-use crate::api::{Api, Target};
+use crate::FindSocket;
+use crate::api::Target;
 use fairlead_engine::cluster::{Merged, Skipped, merge_backup, salvage_queues};
 use fairlead_journal::{Backend, ReadOnlyFolder};
 use serde_json::json;
@@ -15,11 +16,11 @@ const SHOW_EVERY: Duration = Duration::from_secs(2);
 /// Lets the broker make a snapshot, and waits until it is complete.
 pub(super) fn snapshot(
     folder: &Path,
-    target: &Target,
+    (target, find_socket): (&Target, FindSocket<'_>),
     json: bool,
     out: &mut impl Write,
 ) -> Result<u8, Failure> {
-    let api = Api::new(target)?;
+    let api = target.connect(find_socket)?;
     let folder = std::path::absolute(folder)?;
     let answer = api.run_to_end("journal/snapshot", &json!({ "folder": folder }), |_| ())?;
     if answer["folder"].as_str().map(Path::new) != Some(&folder) {

@@ -155,13 +155,15 @@ fn is_damage(error: &Error) -> bool {
 
 impl Journal {
     /// Runs the command. The answer goes to standard output, errors to standard error.
-    pub fn run(self, find_data_dir: FindDataDir<'_>) -> ExitCode {
+    pub fn run(self, find_data_dir: FindDataDir<'_>, find_socket: crate::FindSocket<'_>) -> ExitCode {
         let mut out = BufWriter::new(io::stdout().lock());
         let done = match self.action {
             Action::Verify(place) => verify(place, find_data_dir, &mut out),
             Action::Dump(place) => place.opened(find_data_dir).and_then(|stopped| stopped.dump(&mut out)),
             Action::Stats(place) => place.opened(find_data_dir).and_then(|stopped| stopped.stats(&mut out)),
-            Action::Snapshot { folder, target, json } => snapshot(&folder, &target, json, &mut out),
+            Action::Snapshot { folder, target, json } => {
+                snapshot(&folder, (&target, find_socket), json, &mut out)
+            }
             Action::Merge { backup, directory, skip_damaged, json } => {
                 merge((&backup, &directory), skip_damaged, json, &mut out)
             }

@@ -27,6 +27,9 @@ pub enum Users {
         /// Keep the replaced password valid for this long; 0 ends an earlier overlap
         #[arg(long, value_name = "SECONDS")]
         previous_password_seconds: Option<u64>,
+        /// Close the user's open connections afterwards, as after a leak of its password
+        #[arg(long)]
+        close_connections: bool,
         /// Comma-separated tags: administrator, monitoring, policymaker, management
         #[arg(long)]
         tags: Option<String>,
@@ -43,13 +46,21 @@ impl Users {
     pub(super) fn run(&self, call: &Call<'_>) -> Result<String, CtlError> {
         match self {
             Users::List(filter) => call.list(Kind::Users, filter),
-            Users::Set { name, password, password_stdin, password_hash, previous_password_seconds, tags } => {
+            Users::Set {
+                name,
+                password,
+                password_stdin,
+                password_hash,
+                previous_password_seconds,
+                close_connections,
+                tags,
+            } => {
                 let password = if *password_stdin { Some(read_password()?) } else { password.clone() };
                 warn_about(
                     Place::UserTag,
                     tags.iter().flat_map(|it| it.split(',')).map(str::trim).filter(|it| !it.is_empty()),
                 );
-                let body = json!({ "password": password, "password_hash": password_hash, "tags": tags, "previous_password_seconds": previous_password_seconds });
+                let body = json!({ "password": password, "password_hash": password_hash, "tags": tags, "close_connections": close_connections, "previous_password_seconds": previous_password_seconds });
                 call.put(&format!("users/{}", segment(name)), &body, &format!("user {name:?}"))
             }
             Users::Delete { name } => {

@@ -527,6 +527,7 @@ export interface ExportedExchange {
 export interface ExportedParameter {
   component?: string;
   fairlead_limits?: Limits;
+  fairlead_owner?: string;
   name: string;
   value: unknown;
   vhost?: string;
@@ -987,6 +988,7 @@ export interface NewTopicPermission {
 }
 
 export interface NewUser {
+  close_connections?: boolean;
   hashing_algorithm?: "rabbit_password_hashing_sha256" | "rabbit_password_hashing_sha512" | "rabbit_password_hashing_md5";
   password?: string;
   password_hash?: string;

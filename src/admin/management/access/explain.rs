@@ -1,6 +1,5 @@
 //! `/api/permissions/VHOST/USER/check`: shows which rule allows or denies an action of a user's AMQP clients.
 
-use super::Administrator;
 use crate::AppState;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
@@ -60,7 +59,6 @@ pub(crate) struct PermissionCheck {
 
 pub(crate) async fn check(
     State(state): State<AppState>,
-    _: Administrator,
     Path((vhost, user)): Path<(String, String)>,
     body: Body<PermissionQuery>,
 ) -> Answer<Json<PermissionCheck>> {

@@ -8,8 +8,8 @@ use axum::http::HeaderValue;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use fairlead_engine::LogLimit;
-use fairlead_engine::access::Principal;
-use fairlead_engine::administration::{Administration, Identity};
+use fairlead_engine::access::Subject;
+use fairlead_engine::administration::Administration;
 use fairlead_engine::auth::failed_logins::FailedLogins;
 use fairlead_engine::auth::{LoginFault, for_log};
 use fairlead_kernel::Time;
@@ -84,16 +84,16 @@ impl Logins {
         users: &Arc<Administration>,
         given: Credentials,
         (peer, transport): (SocketAddr, &Transport),
-    ) -> Result<(Identity, Principal), Fault> {
+    ) -> Result<Subject, Fault> {
         // Without the address, a right guess from anywhere would be answered at once.
         let login = self.hashes.hash_one((&given.name, &given.password, peer.ip()));
-        if let Some(identity) = self.check_verified(login, users, &given, (peer.ip(), transport)) {
-            return Ok(identity);
+        if let Some(subject) = self.check_verified(login, users, &given, (peer.ip(), transport)) {
+            return Ok(subject);
         }
         let failed_logins = Arc::clone(&self.failed_logins).lock_owned().await;
         // The request that held the lock before may have had the same login.
-        if let Some(identity) = self.check_verified(login, users, &given, (peer.ip(), transport)) {
-            return Ok(identity);
+        if let Some(subject) = self.check_verified(login, users, &given, (peer.ip(), transport)) {
+            return Ok(subject);
         }
         let now = self.now();
         // Tokens come without a name, and cannot be guessed.
@@ -106,7 +106,7 @@ impl Logins {
         let (held, lock) =
             ((!users.has_login_backends()).then_some(failed_logins), Arc::clone(&self.failed_logins));
         let checked = tokio::task::spawn_blocking(move || {
-            let checked = users.log_in_over(&asked.name, &asked.password, (peer.ip(), &over));
+            let checked = users.log_in(&asked.name, &asked.password, (peer.ip(), &over));
             let mut failed_logins = held.unwrap_or_else(|| lock.blocking_lock_owned());
             // Other requests may have guessed during the check.
             if !asked.name.is_empty() && !failed_logins.delay(&asked.name, peer.ip(), now).is_zero() {
@@ -121,16 +121,16 @@ impl Logins {
             checked
         });
         match checked.await {
-            Ok(Ok(identity)) => {
-                let (user, tls, token) = (&*identity.0.name, transport.encrypted, identity.1.token.is_some());
-                let issuer = identity.1.token.as_ref().map(|token| token.issuer.as_str());
+            Ok(Ok(subject)) => {
+                let issuer = subject.login().and_then(|login| Some(login.token.as_ref()?.issuer.as_str()));
+                let (user, tls, token) = (&*subject.name(), transport.encrypted, issuer.is_some());
                 tracing::info!(target: "audit", audit = "login", %peer, user, tls, token, issuer, "logged in over HTTP");
                 let mut verified = self.verified();
                 if verified.len() >= MAX_VERIFIED {
                     verified.clear();
                 }
                 verified.insert(login);
-                Ok(identity)
+                Ok(subject)
             }
             Ok(Err(fault)) => Err(self.refuse(&given.name, peer, fault)),
             Err(_) => Err(Fault::Ending),
@@ -159,11 +159,11 @@ impl Logins {
         users: &Arc<Administration>,
         given: &Credentials,
         origin: (IpAddr, &Transport),
-    ) -> Option<(Identity, Principal)> {
+    ) -> Option<Subject> {
         if !self.verified().contains(&login) {
             return None;
         }
-        let checked = users.log_in_over(&given.name, &given.password, origin);
+        let checked = users.log_in(&given.name, &given.password, origin);
         if checked.is_err() {
             self.verified().remove(&login);
         }

@@ -1,25 +1,25 @@
 //! Authenticates requests and checks their authorisation.
 //!
 //! [`identify`] authenticates a request to the API, rejects clients that may not read, and attaches a [`Caller`] to the
-//! request. A handler that needs more rights takes an [`Administrator`], a [`PolicyAdministrator`] or an [`Operator`] as a
-//! parameter. Extracting one of these fails unless the client has the corresponding right.
+//! request. The engine then decides on the action of the route's [`Guard`].
 //!
 //! - `browser`: detects cross-site requests from browsers.
 //! - `explain`: tells an administrator which rule allows or denies an action.
+//! - `guard`: the action of each route.
 //! - `logins`: verifies passwords and tokens.
-//! - `permissions`: restricts users to their virtual hosts and their permissions.
 //! - `rights`: describes what a caller may do.
-//! - `staleness`: delays changes while the users of a cluster node may be outdated.
+//! - `visible`: restricts lists.
 
 pub(crate) mod browser;
 pub(crate) mod explain;
+mod guard;
 mod logins;
-mod permissions;
 pub(crate) mod rights;
-mod staleness;
+mod visible;
 
+pub(crate) use guard::{Guard, check_virtual_host};
 pub(crate) use logins::Logins;
-pub(crate) use permissions::{Manager, Monitor, Party, Visible, check_virtual_host};
+pub(crate) use visible::{Party, Visible};
 
 use crate::answers::{Fault, ToAudit};
 use crate::port::names::SentUri;
@@ -30,23 +30,21 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use fairlead_bridge::service::Owner;
-use fairlead_engine::access::Principal;
-use fairlead_engine::administration::Identity;
+use fairlead_engine::access::{Action, Admission, Denial, Owner, Purpose, Subject};
+use fairlead_engine::administration::Command;
+use fairlead_engine::auth::needs::Right;
 use fairlead_engine::auth::{LoginFault, is_local_connection};
+use fairlead_engine::cluster::REQUEST_TIMEOUT;
 use fairlead_engine::events::Actor;
 use fairlead_kernel::session::Transport;
 use logins::Credentials;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
 
-const ADMINISTRATOR: &str = "administrator";
-const POLICYMAKER: &str = "policymaker";
-const MONITORING: &str = "monitoring";
-const MANAGEMENT: &str = "management";
-/// The name in the audit log of a client of the Unix socket.
-const SOCKET_USER: &str = "(socket)";
-/// Users with any of these tags may read.
-const READERS: [&str; 4] = [ADMINISTRATOR, POLICYMAKER, MONITORING, MANAGEMENT];
+/// A lease ends by the clock and has no event, so it is checked at this interval.
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The local address of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -69,37 +67,31 @@ pub(crate) enum UntrustedReason {
     Host(String),
 }
 
-/// Who sent a request.
-#[derive(Clone, Debug)]
-enum Requester {
-    /// A user who has logged in.
-    User(Identity, Principal),
-    /// A client on this machine, without a login.
-    LocalMachine,
-    /// A client that may read without a login, and why it is not trusted any further.
-    AnonymousReader(UntrustedReason),
-}
-
 /// Who sent a request, and over which connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    requester: Requester,
+    pub(crate) subject: Subject,
     peer: SocketAddr,
     local: SocketAddr,
 }
 
-/// A user who may change everything.
-pub(crate) struct Administrator(pub Actor);
+/// The caller, as the audit trail names it.
+pub(crate) struct By(pub Actor);
 
-/// A user who may change policies.
-pub(crate) struct PolicyAdministrator(pub Actor);
-
-/// A user who may create bridges, and the owner that those get.
+/// A caller that may create bridges, and the owner that those get.
 pub(crate) struct BridgeOwner(pub Actor, pub Owner);
 
-/// A client that may do an operator's work on the machine itself: close connections, end branches,
-/// make snapshots.
-pub(crate) struct Operator(pub Actor);
+fn fault_of(subject: &Subject, denial: Denial) -> Fault {
+    match denial {
+        Denial::Login => Fault::LoginNeededHere,
+        Denial::Tag(tags) => Fault::TagNeeded { user: subject.name().to_string(), tags },
+        Denial::Object(refusal) => refusal.into(),
+    }
+}
+
+fn check_reader(state: &AppState, subject: &Subject) -> Result<(), Fault> {
+    state.administration.authorize(subject, Action::Read).map_err(|denial| fault_of(subject, denial))
+}
 
 impl Caller {
     /// Takes the caller that [`identify`] has stored. Every route of the API is behind that.
@@ -107,64 +99,49 @@ impl Caller {
         parts.extensions.get().cloned().ok_or(Fault::LoginRefused)
     }
 
-    /// The user, if somebody has logged in.
-    pub(crate) fn identity(&self) -> Result<&Identity, Fault> {
-        match &self.requester {
-            Requester::User(identity, _) => Ok(identity),
-            Requester::LocalMachine => Err(Fault::LoginNeededHere),
-            Requester::AnonymousReader(why) => Err(Fault::LoginNeeded(why.clone())),
+    pub(crate) fn actor(&self) -> Actor {
+        Actor { peer: self.peer, local: self.local, user: self.subject.name() }
+    }
+
+    /// Checks what the caller has asked for. A refusal is audited.
+    pub(crate) fn permit(&self, state: &AppState, action: Action<'_>) -> Result<Actor, Fault> {
+        let by = self.actor();
+        let permitted = state.administration.permit(&self.subject, &by, action);
+        permitted.map(|()| by).map_err(|denial| fault_of(&self.subject, denial))
+    }
+
+    /// Whether a response may include something that the caller has not asked for. Nothing is audited.
+    pub(crate) fn may(&self, state: &AppState, action: Action<'_>) -> bool {
+        state.administration.authorize(&self.subject, action).is_ok()
+    }
+
+    pub(crate) fn permit_command(&self, state: &AppState, command: &Command) -> Result<Actor, Fault> {
+        match command.needs() {
+            Some((vhost, needs)) => self.permit(state, Action::Manage(vhost, &needs, Purpose::Change)),
+            None => self.permit(state, Action::Administer),
         }
     }
 
-    fn tagged(&self, tags: &'static [&'static str]) -> Result<Actor, Fault> {
-        let identity = self.identity()?;
-        check_tags(identity, tags)?;
-        Ok(self.actor(&identity.name))
+    /// Checks that the caller may see the contents of this queue's messages.
+    pub(crate) fn permit_reading(&self, state: &AppState, vhost: &str, queue: &str) -> Result<Actor, Fault> {
+        self.permit(state, Action::Manage(vhost, &[Right::Read.queue(queue)], Purpose::Inspect))
     }
 
-    pub(crate) fn as_administrator(&self) -> Result<Administrator, Fault> {
-        self.tagged(&[ADMINISTRATOR]).map(Administrator)
+    /// Like [`Caller::permit_reading`], without an audit line.
+    pub(crate) fn may_read(&self, state: &AppState, vhost: &str, queue: &str) -> bool {
+        self.may(state, Action::Manage(vhost, &[Right::Read.queue(queue)], Purpose::Inspect))
     }
 
-    pub(crate) fn as_policy_administrator(&self) -> Result<PolicyAdministrator, Fault> {
-        self.tagged(&[POLICYMAKER, ADMINISTRATOR]).map(PolicyAdministrator)
-    }
-
-    pub(crate) fn as_bridge_owner(&self) -> Result<BridgeOwner, Fault> {
-        let PolicyAdministrator(by) = self.as_policy_administrator()?;
-
-        Ok(BridgeOwner(by, Owner::of(self.identity()?, !self.is_internal_user()).map_err(Fault::Address)?))
-    }
-
-    /// Whether the caller has logged in as one of the broker's own users. Only a client of the socket has no port.
-    pub(crate) fn is_internal_user(&self) -> bool {
-        matches!(&self.requester, Requester::User(_, principal) if !principal.is_from_outside())
-            && self.peer.port() != 0
-    }
-
-    fn as_operator(&self) -> Result<Actor, Fault> {
-        match self.requester {
-            Requester::LocalMachine => Ok(self.actor("")),
-            Requester::User(..) | Requester::AnonymousReader(_) => self.tagged(&[ADMINISTRATOR]),
+    pub(crate) fn as_bridge_owner(&self, state: &AppState) -> Result<BridgeOwner, Fault> {
+        let by = self.permit(state, Action::SetPolicies)?;
+        match self.subject.owner() {
+            Some(Owner::Outside(_)) if !self.may(state, Action::Administer) => Err(Fault::Address(
+                "a bridge would outlive the permissions of a token or a login backend; expected a user of the broker"
+                    .to_owned(),
+            )),
+            owner => Ok(BridgeOwner(by, owner.ok_or(Fault::LoginNeededHere)?)),
         }
     }
-
-    /// Checks that the caller may close connections of this user: an operator, or the user.
-    pub(crate) fn permit_closing(&self, user: Option<&str>) -> Result<Actor, Fault> {
-        match &self.requester {
-            Requester::User(identity, _) if Some(&*identity.name) == user => Ok(self.actor(&identity.name)),
-            _ => self.as_operator(),
-        }
-    }
-
-    fn actor(&self, user: &str) -> Actor {
-        Actor { peer: self.peer, local: self.local, user: user.into() }
-    }
-}
-
-fn check_tags(identity: &Identity, wanted: &'static [&'static str]) -> Result<(), Fault> {
-    let has_one = identity.tags.iter().any(|tag| wanted.contains(&tag.as_str()));
-    if has_one { Ok(()) } else { Err(Fault::TagNeeded { user: identity.name.to_string(), tags: wanted }) }
 }
 
 impl<S: Sync> FromRequestParts<S> for Caller {
@@ -175,35 +152,19 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Administrator {
+impl<S: Sync> FromRequestParts<S> for By {
     type Rejection = Fault;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Administrator, Fault> {
-        Caller::of(parts)?.as_administrator()
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<By, Fault> {
+        Ok(By(Caller::of(parts)?.actor()))
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for PolicyAdministrator {
+impl FromRequestParts<AppState> for BridgeOwner {
     type Rejection = Fault;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<PolicyAdministrator, Fault> {
-        Caller::of(parts)?.as_policy_administrator()
-    }
-}
-
-impl<S: Sync> FromRequestParts<S> for BridgeOwner {
-    type Rejection = Fault;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<BridgeOwner, Fault> {
-        Caller::of(parts)?.as_bridge_owner()
-    }
-}
-
-impl<S: Sync> FromRequestParts<S> for Operator {
-    type Rejection = Fault;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Operator, Fault> {
-        Caller::of(parts)?.as_operator().map(Operator)
+    async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<BridgeOwner, Fault> {
+        Caller::of(parts)?.as_bridge_owner(state)
     }
 }
 
@@ -221,16 +182,15 @@ impl Client {
         state: &AppState,
         name: &str,
         password: &str,
-    ) -> Result<Principal, Fault> {
+    ) -> Result<Subject, Fault> {
         let given = Credentials { name: name.to_owned(), password: password.into() };
-        let (identity, principal) =
-            state.logins.check(&state.administration, given, (self.peer, &self.transport)).await?;
-        if principal.token.is_some() {
+        let subject = state.logins.check(&state.administration, given, (self.peer, &self.transport)).await?;
+        if subject.login().is_some_and(|login| login.token.is_some()) {
             return Err(Fault::Body(
                 "password is a token: send it as a Bearer token with each request".to_owned(),
             ));
         }
-        check_tags(&identity, &READERS).map(|()| principal)
+        check_reader(state, &subject).map(|()| subject)
     }
 }
 
@@ -248,15 +208,13 @@ pub(crate) async fn identify(
     let transport =
         parts.extensions.get().cloned().unwrap_or_else(|| Transport::plain(is_local_connection(peer, local)));
     let client = Client { peer, transport };
-    let requester = authenticate(&state, &mut parts, &client).await;
-    let (user, may_read) = match &requester {
-        Ok(Some(Requester::User(identity, _))) => (identity.name.to_string(), check_tags(identity, &READERS)),
-        _ => (String::new(), Ok(())),
-    };
-    let answer = match may_read.and(requester) {
-        Ok(requester) => {
-            if let Some(requester) = requester {
-                parts.extensions.insert(Caller { requester, peer, local });
+    let subject = authenticate_currently(&state, &mut parts, &client).await;
+    let known = subject.as_ref().ok().and_then(Option::as_ref);
+    let (user, may_read) = known.map_or((Arc::default(), Ok(())), |it| (it.name(), check_reader(&state, it)));
+    let answer = match may_read.and(subject) {
+        Ok(subject) => {
+            if let Some(subject) = subject {
+                parts.extensions.insert(Caller { subject, peer, local });
             }
             parts.extensions.insert(client);
             next.run(Request::from_parts(parts, body)).await
@@ -269,12 +227,33 @@ pub(crate) async fn identify(
     answer
 }
 
+/// Like [`authenticate`], but waits while this node of a cluster may have missed that the user has lost its access.
+async fn authenticate_currently(
+    state: &AppState,
+    parts: &mut Parts,
+    client: &Client,
+) -> Result<Option<Subject>, Fault> {
+    // The lease comes first, because it vouches only for what is read after it.
+    let was_cut_off = state.broker.hosting().is_cut_off();
+    let subject = authenticate(state, parts, client).await?;
+    if !(was_cut_off && subject.as_ref().is_some_and(|it| state.administration.needs_lease(it))) {
+        return Ok(subject);
+    }
+    let caught_up = async {
+        while state.broker.hosting().is_cut_off() {
+            sleep(LEASE_CHECK_INTERVAL).await;
+        }
+    };
+    timeout(REQUEST_TIMEOUT, caught_up).await.map_err(|_| Fault::UserUnverified)?;
+    authenticate(state, parts, client).await
+}
+
 /// Checks the credentials of a request. Returns `None` only for the paths that need no login.
 async fn authenticate(
     state: &AppState,
     parts: &mut Parts,
     client: &Client,
-) -> Result<Option<Requester>, Fault> {
+) -> Result<Option<Subject>, Fault> {
     let reads = matches!(parts.method, Method::GET | Method::HEAD);
     let is_public = sessions::is_public(parts.uri.path());
     if !reads && browser::is_cross_site(&parts.headers) {
@@ -284,10 +263,10 @@ async fn authenticate(
     if is_public && !reads {
         return Ok(None);
     }
-    staleness::await_current_users(state, parts).await?;
     // A session takes precedence, because the header `Authorization` may be meant for a proxy.
-    let (identity, principal) = if let Some(login) = sessions::verify(state, &parts.headers).await? {
-        let resumed = state.administration.resume_login(login.user(), (client.peer.ip(), &client.transport));
+    let subject = if let Some(login) = sessions::verify(state, &parts.headers).await? {
+        let resumed =
+            state.administration.resume_session(login.user(), (client.peer.ip(), &client.transport));
         parts.extensions.insert(login);
         resumed.map_err(|fault| match fault {
             LoginFault::UnknownUser => Fault::SessionRefused,
@@ -299,20 +278,17 @@ async fn authenticate(
             .check(&state.administration, Credentials::read(given)?, (client.peer, &client.transport))
             .await?
     } else if parts.extensions.get::<FromSocket>().is_some() {
-        (
-            Identity { name: SOCKET_USER.into(), tags: [ADMINISTRATOR.to_owned()].into() },
-            Principal::named(SOCKET_USER),
-        )
+        Subject::Socket
     } else {
         let trust = *state.options.trust.borrow();
         return match untrusted_reason(state, trust, &parts.headers, &client.transport) {
-            None => Ok(Some(Requester::LocalMachine)),
-            Some(why) if reads && trust.anonymous_reads => Ok(Some(Requester::AnonymousReader(why))),
+            None => Ok(Some(Subject::Anonymous(Admission::Local))),
+            Some(_) if reads && trust.anonymous_reads => Ok(Some(Subject::Anonymous(Admission::Reader))),
             Some(_) if is_public => Ok(None),
             Some(why) => Err(Fault::LoginNeeded(why)),
         };
     };
-    Ok(Some(Requester::User(identity, principal)))
+    Ok(Some(subject))
 }
 
 /// Why this request does not count as one from this machine. `None` if it does.

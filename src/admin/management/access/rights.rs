@@ -1,8 +1,8 @@
 //! Describes what a caller may do, by asking the same checks that guard the routes.
 
-use super::permissions::MANAGERS;
-use super::{ADMINISTRATOR, Caller, Requester};
+use super::Caller;
 use crate::AppState;
+use fairlead_engine::access::{Action, Purpose};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::sync::Arc;
@@ -38,28 +38,32 @@ pub(crate) struct EffectivePermission {
 }
 
 impl Caller {
+    fn may_manage(&self, state: &AppState, vhost: &str) -> bool {
+        self.may(state, Action::Manage(vhost, &[], Purpose::Inspect))
+    }
+
     pub(crate) fn rights(&self, state: &AppState) -> Rights {
-        let manage = self.tagged(MANAGERS).is_ok()
-            || state.source.vhosts().iter().any(|vhost| self.as_manager(state, vhost).is_ok());
+        let manage = state.source.vhosts().iter().any(|vhost| self.may_manage(state, vhost));
+        let maintain = self.may(state, Action::Maintain);
         Rights {
-            read: true,
-            monitor: self.check_sees_all().is_ok(),
+            read: self.may(state, Action::Read),
+            monitor: self.may(state, Action::Monitor),
             manage,
-            purge: manage || matches!(self.requester, Requester::LocalMachine),
-            close_connections: self.permit_closing(None).is_ok(),
-            policies: self.as_policy_administrator().is_ok(),
-            maintain: self.as_operator().is_ok(),
-            administer: self.as_administrator().is_ok(),
+            purge: manage || maintain,
+            close_connections: maintain,
+            policies: self.may(state, Action::SetPolicies),
+            maintain,
+            administer: self.may(state, Action::Administer),
         }
     }
 
     /// Returns `None` if permissions do not apply to the caller.
     pub(crate) fn permissions(&self, state: &AppState) -> Option<Vec<EffectivePermission>> {
-        let principal = self.restricted(&[ADMINISTRATOR])?;
+        let login = self.subject.login().filter(|_| !self.may(state, Action::Administer))?;
         let in_host = |vhost: Arc<str>| {
-            let patterns = state.administration.patterns(principal, &vhost)?;
+            let patterns = state.administration.patterns(login, &vhost)?;
             let [configure, write, read] =
-                self.as_manager(state, &vhost).map(|_| patterns).unwrap_or_default();
+                if self.may_manage(state, &vhost) { patterns } else { Default::default() };
             Some(EffectivePermission { vhost, configure, write, read })
         };
         Some(state.source.vhosts().into_iter().filter_map(in_host).collect())

@@ -1,7 +1,7 @@
 //! `/api/branches`: lists the prepared branches of distributed transactions, and commits or rolls them back.
 
 use crate::AppState;
-use crate::access::{Operator, Visible};
+use crate::access::{By, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, Paging};
 use crate::model::Empty;
@@ -68,7 +68,7 @@ pub(crate) struct EndQuery {
 /// Ends a branch in place of its transaction manager.
 pub(crate) async fn end(
     State(state): State<AppState>,
-    Operator(by): Operator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
     Query(EndQuery { outcome }): Query<EndQuery>,
 ) -> Answer<Json<Empty>> {

@@ -29,7 +29,7 @@ pub(crate) async fn carry_out(state: &AppState, command: Command, by: Actor) -> 
 pub(crate) async fn carry_out_all(state: &AppState, commands: Vec<Command>, by: Actor) -> Result<(), Fault> {
     let administration = Arc::clone(&state.administration);
     let last = spawn_slow(async move {
-        let (mut trial, mut last) = (administration.trial(), None);
+        let (mut trial, mut last) = (administration.trial(Some(&by)), None);
         commands.iter().try_for_each(|command| trial.try_out(command).map(drop))?;
         for command in commands {
             last = Some(administer_logged(&administration, command, Some(&by)).await?);
@@ -192,7 +192,9 @@ impl Subject {
             Command::PutVirtualHost { name, .. } | Command::DeleteVirtualHost { name } => {
                 subject(Thing::VirtualHost, None, name)
             }
-            Command::PutUser { name, .. } | Command::DeleteUser { name } => subject(Thing::User, None, name),
+            Command::PutUser { name, .. } | Command::DeleteUser { name } | Command::RetireUser { name } => {
+                subject(Thing::User, None, name)
+            }
             Command::PutPermission(permission) => {
                 subject(Thing::Permission, Some(&permission.vhost), &permission.user)
             }

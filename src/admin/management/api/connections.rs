@@ -13,6 +13,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
 use axum::response::NoContent;
+use fairlead_engine::access::Action;
 use fairlead_engine::clients::ClientQuery;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::{ChannelReport, ConnectionReport};
@@ -174,12 +175,12 @@ pub(crate) async fn close(
     Path(name): Path<String>,
     Reason(reason): Reason,
 ) -> Answer<NoContent> {
-    let by = match caller.permit_closing(None) {
-        Ok(by) => by,
-        Err(_) => {
-            let connections = Scope::cluster().connections(&state).await;
-            caller.permit_closing(connections.iter().find(|it| it.name == name).map(|it| &*it.user))?
-        }
+    let by = if caller.may(&state, Action::Maintain) {
+        caller.actor()
+    } else {
+        let connections = Scope::cluster().connections(&state).await;
+        let found = connections.iter().find(|it| it.name == name);
+        caller.permit(&state, found.map_or(Action::Maintain, |it| Action::Close(&it.user)))?
     };
     let closed =
         clients::close(&state, &ClientQuery::Close { name: name.clone(), reason: reason.clone() }).await;
@@ -198,10 +199,19 @@ pub(crate) async fn close_of_user(
     Path(user): Path<String>,
     Reason(reason): Reason,
 ) -> Answer<NoContent> {
-    let by = caller.permit_closing(Some(&user))?;
-    let closed = clients::close(&state, &ClientQuery::CloseOfUser { user, reason: reason.clone() }).await;
-    closed.names.iter().for_each(|name| log_closed(&by, name, &reason));
-    closed.check_complete().map(|()| NoContent)
+    let by = caller.permit(&state, Action::Close(&user))?;
+    close_all_of(&state, user, &reason, &by).await.map(|()| NoContent)
+}
+
+pub(super) async fn close_all_of(
+    state: &AppState,
+    user: String,
+    reason: &str,
+    by: &Actor,
+) -> Result<(), Fault> {
+    let closed = clients::close(state, &ClientQuery::CloseOfUser { user, reason: reason.to_owned() }).await;
+    closed.names.iter().for_each(|name| log_closed(by, name, reason));
+    closed.check_complete()
 }
 
 fn log_closed(by: &Actor, name: &str, reason: &str) {

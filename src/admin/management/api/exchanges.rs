@@ -3,7 +3,7 @@
 
 use super::changes::{self, IfUnused, Stored};
 use super::fields::{Arguments, Body, Fields, FromFields};
-use crate::access::{Manager, Visible};
+use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging};
@@ -132,27 +132,27 @@ impl NewExchange {
 /// Declares an exchange.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     body: Body<NewExchange>,
 ) -> Answer<Stored> {
     check_vhost(&state, &vhost)?;
     let command = body.parse()?.command(vhost, name_of(name), false)?;
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     changes::put(&state, command, by).await
 }
 
 /// Deletes an exchange with its bindings.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     Query(if_unused): Query<IfUnused>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
     let (name, if_unused) = (name_of(name), if_unused.parse()?);
     let command = Command::DeleteExchange { vhost, name, if_unused };
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     mode.apply(&state, command, by).await
 }
 

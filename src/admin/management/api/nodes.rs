@@ -1,6 +1,5 @@
 //! `/api/nodes`: this node and the other nodes of its cluster. RabbitMQ's tools request this list first.
 
-use crate::access::Monitor;
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, One, Paging};
 use crate::cluster::clients::Scope;
@@ -20,7 +19,6 @@ use std::sync::Arc;
 /// Lists all nodes, this one first.
 pub(crate) async fn all(
     State(state): State<AppState>,
-    _: Monitor,
     scope: Scope,
     paging: Paging,
 ) -> Answer<Gathered<List<Node>>> {
@@ -54,7 +52,6 @@ fn check_node(state: &AppState, name: String) -> Result<(), Fault> {
 /// Shows one node.
 pub(crate) async fn one(
     State(state): State<AppState>,
-    _: Monitor,
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<One<Node>> {
@@ -68,7 +65,6 @@ pub(crate) async fn one(
 /// Shows what a node's resident memory is used for: messages, code, and the rest.
 pub(crate) async fn memory(
     State(state): State<AppState>,
-    _: Monitor,
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<One<NodeMemory>> {

@@ -6,7 +6,7 @@ use super::changes;
 use super::fields::{Body, Fields, FromFields};
 use super::pages::{List, Paging};
 use crate::AppState;
-use crate::access::Administrator;
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -49,11 +49,7 @@ impl FromFields for NewMark {
 }
 
 /// Lists all marks.
-pub(crate) async fn all(
-    State(state): State<AppState>,
-    _: Administrator,
-    paging: Paging,
-) -> Answer<List<Mark>> {
+pub(crate) async fn all(State(state): State<AppState>, paging: Paging) -> Answer<List<Mark>> {
     let marks = Vec::from_iter(state.administration.annotations(TOPIC));
     paging.list(
         &marks,
@@ -70,7 +66,6 @@ pub(crate) async fn all(
 /// Shows the owner of an object, which is null if it has no mark.
 pub(crate) async fn one(
     State(state): State<AppState>,
-    _: Administrator,
     Path(path): Path<(String, String)>,
     Query(host): Query<InHost>,
 ) -> Answer<Json<OwnerOfObject>> {
@@ -80,7 +75,7 @@ pub(crate) async fn one(
 /// Sets a mark.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(path): Path<(String, String)>,
     Query(host): Query<InHost>,
     body: Body<NewMark>,
@@ -92,7 +87,7 @@ pub(crate) async fn put(
 /// Removes a mark, if there is one.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(path): Path<(String, String)>,
     Query(host): Query<InHost>,
 ) -> Answer<NoContent> {

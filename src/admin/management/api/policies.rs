@@ -3,7 +3,7 @@
 use super::changes::Stored;
 use super::fields::{Body, Fields, FromFields, wrong};
 use crate::AppState;
-use crate::access::{PolicyAdministrator, Visible};
+use crate::access::{By, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, Paging};
@@ -102,7 +102,7 @@ pub(crate) fn show(
 /// Creates or replaces a policy.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    PolicyAdministrator(by): PolicyAdministrator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
     mode: Mode,
     body: Body<NewPolicy>,
@@ -115,7 +115,7 @@ pub(crate) async fn put(
 /// Deletes a policy.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    PolicyAdministrator(by): PolicyAdministrator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {

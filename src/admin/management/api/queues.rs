@@ -3,7 +3,7 @@
 use super::changes::{self, IfEmpty, IfUnused, Stored};
 use super::fields::{Arguments, Body, Fields, FromFields};
 use crate::AppState;
-use crate::access::{Caller, Manager, Visible};
+use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging, Selection, StatisticsQuery};
@@ -159,13 +159,13 @@ impl NewQueue {
 /// Declares a queue.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     body: Body<NewQueue>,
 ) -> Answer<Stored> {
     check_vhost(&state, &vhost)?;
     let command = body.parse()?.command(vhost, name, false)?;
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     changes::put(&state, command, by).await
 }
 
@@ -198,7 +198,7 @@ impl FromFields for QueueChange {
 /// be changed.
 pub(crate) async fn patch(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     mode: Mode,
     body: Body<QueueChange>,
@@ -213,7 +213,7 @@ pub(crate) async fn patch(
         arguments,
     };
     // The errors below would show the queue's arguments to a user who may not configure it.
-    manager.permit(&state, &command)?;
+    caller.permit_command(&state, &command)?;
     let index = state.source.queue_index(&vhost);
     let current = index
         .as_ref()
@@ -223,50 +223,50 @@ pub(crate) async fn patch(
         **settings =
             changed_queue_settings((&vhost, &name), current.settings(), &changes).map_err(Fault::Body)?;
     }
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     mode.apply(&state, command, by).await
 }
 
 /// Deletes a queue with its messages.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     Query(if_unused): Query<IfUnused>,
     Query(if_empty): Query<IfEmpty>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
     let command = Command::DeleteQueue { vhost, name, conditions: if_empty.parse(&if_unused)? };
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     mode.apply(&state, command, by).await
 }
 
 /// Stops the deliveries of a queue, which still accepts publishes and acknowledgements.
 pub(crate) async fn pause(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path(queue): Path<(String, String)>,
 ) -> Answer<NoContent> {
-    set_paused(&state, &manager, queue, true).await
+    set_paused(&state, &caller, queue, true).await
 }
 
 /// Lets a paused queue deliver again.
 pub(crate) async fn resume(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path(queue): Path<(String, String)>,
 ) -> Answer<NoContent> {
-    set_paused(&state, &manager, queue, false).await
+    set_paused(&state, &caller, queue, false).await
 }
 
 async fn set_paused(
     state: &AppState,
-    manager: &Manager,
+    caller: &Caller,
     (vhost, name): (String, String),
     is_paused: bool,
 ) -> Answer<NoContent> {
     let command = Command::PauseQueue { vhost, name, is_paused };
-    let by = manager.permit(state, &command)?;
+    let by = caller.permit_command(state, &command)?;
     changes::apply(state, command, by).await
 }
 
@@ -287,7 +287,7 @@ pub(crate) async fn purge(
     Path((vhost, name)): Path<(String, String)>,
     mode: Mode,
 ) -> Answer<Json<Purged>> {
-    let by = caller.permit_purge(&state, &vhost, &name)?;
+    let by = caller.actor();
     if mode == Mode::DryRun {
         let preview = preview::queues::preview_purge(&state, &vhost, &name).await?;
         return Ok(Json(Purged { messages: 0, preview: Some(preview) }));

@@ -5,7 +5,7 @@ use super::fields::{Body, Fields, FromFields};
 use super::pages::{List, Paging};
 use super::{changes, check_vhost, users};
 use crate::AppState;
-use crate::access::{Administrator, Visible};
+use crate::access::{By, Visible};
 use crate::answers::{Answer, Fault};
 use crate::model::access::{HeldLimits, Limits, TopicPermission};
 use axum::extract::{Path, State};
@@ -57,7 +57,6 @@ fn fits(wanted: Option<&String>, name: &str) -> bool {
 /// Lists topic permissions: all, or those of a user, a virtual host or both.
 pub(crate) async fn topics(
     State(state): State<AppState>,
-    _: Administrator,
     Path(named): Path<Named>,
     paging: Paging,
 ) -> Answer<List<TopicPermission>> {
@@ -98,7 +97,7 @@ impl NewTopicPermission {
 /// Sets a topic permission.
 pub(crate) async fn put_topic(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, user)): Path<(String, String)>,
     body: Body<NewTopicPermission>,
 ) -> Answer<Stored> {
@@ -108,7 +107,7 @@ pub(crate) async fn put_topic(
 /// Deletes a user's topic permissions for one exchange, or for all.
 pub(crate) async fn delete_topics(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(named): Path<Named>,
 ) -> Answer<NoContent> {
     let (vhost, user) = named.vhost.zip(named.name).unwrap_or_default();
@@ -127,7 +126,6 @@ pub(crate) fn limits(administration: &Administration) -> BTreeMap<Holder, Limits
 /// Lists the limits of all users, or of one.
 pub(crate) async fn user_limits(
     State(state): State<AppState>,
-    _: Administrator,
     Path(named): Path<Named>,
     paging: Paging,
 ) -> Answer<List<HeldLimits>> {
@@ -176,7 +174,7 @@ impl FromFields for NewLimit {
 /// Sets a limit. A negative value removes it.
 pub(crate) async fn put_limit(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(named): Path<Named>,
     body: Body<NewLimit>,
 ) -> Answer<NoContent> {
@@ -186,7 +184,7 @@ pub(crate) async fn put_limit(
 /// Removes a limit.
 pub(crate) async fn delete_limit(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(named): Path<Named>,
 ) -> Answer<NoContent> {
     changes::apply(&state, named.set_limit(None)?, by).await

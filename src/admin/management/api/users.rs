@@ -4,7 +4,7 @@ use super::changes::{self, Stored};
 use super::fields::{Body, Fields, FromFields};
 use super::restrictions::limits;
 use crate::AppState;
-use crate::access::{Administrator, Caller};
+use crate::access::{By, Caller};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, Paging};
@@ -14,8 +14,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::NoContent;
 use fairlead_api::objects::Permission;
-use fairlead_engine::access::Principal;
-use fairlead_engine::administration::{self, Command, UserReport};
+use fairlead_engine::administration::{self, Command, Identity, UserReport};
 use fairlead_engine::auth::{HashAlgorithm, PasswordHash, Secret};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use std::collections::BTreeSet;
@@ -32,6 +31,8 @@ pub(crate) struct NewUser {
     /// How many seconds the replaced password remains valid, if the password changes. 0 also ends an earlier overlap.
     #[schemars(range(min = 0, max = MAX_OVERLAP_SECONDS))]
     previous_password_seconds: Option<u64>,
+    /// Whether the user's open connections are closed afterwards, as after a leak of its password.
+    close_connections: Option<bool>,
 }
 
 /// The longest time for which a replaced password remains valid: 30 days.
@@ -44,6 +45,7 @@ impl FromFields for NewUser {
             credentials: Credentials::read(fields)?,
             tags: fields.words("tags")?,
             previous_password_seconds: seconds.map(i64::unsigned_abs),
+            close_connections: fields.optional_flag("close_connections")?,
         })
     }
 }
@@ -115,9 +117,9 @@ impl NewPermission {
 }
 
 /// Shows the user who sent the request.
-pub(crate) async fn whoami(caller: Caller) -> Answer<Json<User>> {
-    let identity = caller.identity()?;
-    let (name, tags) = (Arc::clone(&identity.name), Arc::clone(&identity.tags));
+pub(crate) async fn whoami(State(state): State<AppState>, caller: Caller) -> Answer<Json<User>> {
+    let Identity { name, tags } =
+        state.administration.identity(&caller.subject).ok_or(Fault::LoginNeededHere)?;
     Ok(Json(User {
         name,
         tags,
@@ -131,11 +133,7 @@ pub(crate) async fn whoami(caller: Caller) -> Answer<Json<User>> {
 }
 
 /// Lists all users.
-pub(crate) async fn all(
-    State(state): State<AppState>,
-    _: Administrator,
-    paging: Paging,
-) -> Answer<List<User>> {
+pub(crate) async fn all(State(state): State<AppState>, paging: Paging) -> Answer<List<User>> {
     let limits = limits(&state.administration);
     paging.list(&state.administration.users(), |user| &user.name, |one| User::new(one, &limits))
 }
@@ -146,24 +144,27 @@ pub(crate) fn find(state: &AppState, name: &str) -> Result<UserReport, Fault> {
 }
 
 /// Shows one user.
-pub(crate) async fn one(
-    State(state): State<AppState>,
-    _: Administrator,
-    Path(name): Path<String>,
-) -> Answer<Json<User>> {
+pub(crate) async fn one(State(state): State<AppState>, Path(name): Path<String>) -> Answer<Json<User>> {
     Ok(Json(User::new(&find(&state, &name)?, &limits(&state.administration))))
 }
 
 /// Creates or changes a user.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(name): Path<String>,
     body: Body<NewUser>,
 ) -> Answer<Stored> {
-    let NewUser { credentials, tags, previous_password_seconds: overlap_seconds } = body.parse()?;
+    let NewUser { credentials, tags, previous_password_seconds: overlap_seconds, close_connections } =
+        body.parse()?;
     let secret = secret(credentials)?;
-    changes::put(&state, Command::PutUser { name, secret, tags, overlap_seconds }, by).await
+    let command = Command::PutUser { name: name.clone(), secret, tags, overlap_seconds };
+    let stored = changes::put(&state, command, by.clone()).await?;
+    if close_connections == Some(true) {
+        super::connections::close_all_of(&state, name, "The user was changed, and has to log in again", &by)
+            .await?;
+    }
+    Ok(stored)
 }
 
 /// Converts a password or its hash. An empty one removes the password, and `None` keeps it.
@@ -194,7 +195,7 @@ pub(crate) fn secret(credentials: Credentials) -> Result<Option<Secret>, Fault> 
 /// Deletes a user.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(name): Path<String>,
 ) -> Answer<NoContent> {
     changes::apply(&state, Command::DeleteUser { name }, by).await
@@ -203,7 +204,7 @@ pub(crate) async fn delete(
 /// Deletes several users: all of them, or none.
 pub(crate) async fn delete_many(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<UserNames>,
 ) -> Answer<NoContent> {
     let names = body.parse()?.users;
@@ -213,33 +214,24 @@ pub(crate) async fn delete_many(
 }
 
 /// Lists the users who may use no virtual host.
-pub(crate) async fn without_permissions(
-    State(state): State<AppState>,
-    _: Administrator,
-    paging: Paging,
-) -> Answer<List<User>> {
+pub(crate) async fn without_permissions(State(state): State<AppState>, paging: Paging) -> Answer<List<User>> {
     let administration = &state.administration;
     let permitted: BTreeSet<String> = administration.permissions().into_iter().map(|it| it.user).collect();
     // A user whom nothing restricts has no permissions either. A script that tidies up must not find them here.
-    let is_free = |name: &Arc<str>| administration.may_use(&Principal::named(name), &"/".into());
+    let is_free = |name: &Arc<str>| administration.may_connect(name, "/");
     let (mut users, limits) = (administration.users(), limits(administration));
     users.retain(|it| !permitted.contains(&*it.name) && !is_free(&it.name));
     paging.list(&users, |user| &user.name, |one| User::new(one, &limits))
 }
 
 /// Lists all permissions.
-pub(crate) async fn permissions(
-    State(state): State<AppState>,
-    _: Administrator,
-    paging: Paging,
-) -> Answer<List<Permission>> {
+pub(crate) async fn permissions(State(state): State<AppState>, paging: Paging) -> Answer<List<Permission>> {
     paging.list(&state.administration.permissions(), |permission| &permission.user, access::permission)
 }
 
 /// Lists the permissions of a user.
 pub(crate) async fn permissions_of_user(
     State(state): State<AppState>,
-    _: Administrator,
     Path(name): Path<String>,
     paging: Paging,
 ) -> Answer<List<Permission>> {
@@ -252,7 +244,6 @@ pub(crate) async fn permissions_of_user(
 /// Lists the permissions in a virtual host.
 pub(crate) async fn permissions_in_vhost(
     State(state): State<AppState>,
-    _: Administrator,
     Path(vhost): Path<String>,
     paging: Paging,
 ) -> Answer<List<Permission>> {
@@ -265,7 +256,6 @@ pub(crate) async fn permissions_in_vhost(
 /// Shows the permissions of a user in a virtual host.
 pub(crate) async fn permission_of(
     State(state): State<AppState>,
-    _: Administrator,
     Path((vhost, user)): Path<(String, String)>,
 ) -> Answer<Json<Permission>> {
     check_vhost(&state, &vhost)?;
@@ -277,7 +267,7 @@ pub(crate) async fn permission_of(
 /// Gives a user permissions in a virtual host.
 pub(crate) async fn permit(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, user)): Path<(String, String)>,
     body: Body<NewPermission>,
 ) -> Answer<Stored> {
@@ -287,7 +277,7 @@ pub(crate) async fn permit(
 /// Takes away the permissions of a user in a virtual host.
 pub(crate) async fn forbid(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, user)): Path<(String, String)>,
 ) -> Answer<NoContent> {
     changes::apply(&state, Command::DeletePermission { vhost, user }, by).await

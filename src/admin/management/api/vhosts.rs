@@ -3,7 +3,7 @@
 use super::changes::{self, Stored};
 use super::fields::{Body, Fields, FromFields};
 use crate::AppState;
-use crate::access::{Administrator, Caller, Visible};
+use crate::access::{By, Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging};
@@ -17,7 +17,6 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::Method;
 use axum::response::NoContent;
-use fairlead_engine::access::Principal;
 use fairlead_engine::administration::{Command, Permission, VirtualHostReport};
 use fairlead_engine::auth::rights::Rights;
 use fairlead_engine::events::Actor;
@@ -124,7 +123,7 @@ impl FromFields for NewVirtualHost {
 /// Creates a virtual host, or changes its settings.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     caller: Caller,
     Path(name): Path<String>,
     body: Body<NewVirtualHost>,
@@ -138,7 +137,10 @@ pub(crate) async fn put(
     let command =
         Command::PutVirtualHost { name: name.clone(), description, tags, default_queue_type, protected };
     let stored = changes::put(&state, command, by.clone()).await?;
-    if state.options.is_drop_in && is_new && caller.is_internal_user() {
+    if state.options.is_drop_in
+        && is_new
+        && caller.subject.login().is_some_and(|login| !login.is_from_outside())
+    {
         permit_creator(&state, name, by).await?;
     }
     Ok(stored)
@@ -146,7 +148,7 @@ pub(crate) async fn put(
 
 /// RabbitMQ gives the creator of a virtual host all permissions in it, and test set-ups connect right afterwards.
 async fn permit_creator(state: &AppState, vhost: String, by: Actor) -> Result<(), Fault> {
-    if !state.administration.may_use(&Principal::named(&by.user), &vhost.as_str().into()) {
+    if !state.administration.may_connect(&by.user, &vhost) {
         let [configure, write, read] = Rights::EVERYTHING.map(str::to_owned);
         let permission = Permission { vhost, user: by.user.to_string(), configure, write, read };
         changes::put(state, Command::PutPermission(permission), by).await?;
@@ -165,7 +167,7 @@ pub(crate) fn queue_type(fields: &Fields) -> Result<Option<QueueKind>, Fault> {
 /// Protects a virtual host from deletion (POST), or lifts the protection (DELETE).
 pub(crate) async fn protect(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(name): Path<String>,
     method: Method,
 ) -> Answer<NoContent> {
@@ -182,7 +184,7 @@ pub(crate) async fn protect(
 /// Deletes a virtual host with everything in it.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(name): Path<String>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {

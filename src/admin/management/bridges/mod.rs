@@ -7,7 +7,7 @@ pub(crate) mod metrics;
 pub(crate) mod rabbitmq;
 
 use crate::AppState;
-use crate::access::{BridgeOwner, PolicyAdministrator, Visible};
+use crate::access::{BridgeOwner, By, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::changes::Stored;
 use crate::api::fields::{Body, FromFields};
@@ -185,7 +185,7 @@ pub(crate) async fn store(
 /// Deletes a bridge that this API has created.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    PolicyAdministrator(by): PolicyAdministrator,
+    By(by): By,
     Path(path): Path<(String, String)>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
@@ -218,12 +218,7 @@ async fn remove(
     }
 }
 
-async fn act(
-    state: &AppState,
-    PolicyAdministrator(by): PolicyAdministrator,
-    path: (String, String),
-    action: Action,
-) -> Answer<NoContent> {
+async fn act(state: &AppState, By(by): By, path: (String, String), action: Action) -> Answer<NoContent> {
     state.options.bridges.act(&key_of(state, path)?, action, &by).await?;
     Ok(NoContent)
 }
@@ -231,7 +226,7 @@ async fn act(
 /// Pauses a bridge.
 pub(crate) async fn pause(
     State(state): State<AppState>,
-    by: PolicyAdministrator,
+    by: By,
     Path(path): Path<(String, String)>,
 ) -> Answer<NoContent> {
     act(&state, by, path, Action::Pause).await
@@ -240,7 +235,7 @@ pub(crate) async fn pause(
 /// Resumes a bridge.
 pub(crate) async fn resume(
     State(state): State<AppState>,
-    by: PolicyAdministrator,
+    by: By,
     Path(path): Path<(String, String)>,
 ) -> Answer<NoContent> {
     act(&state, by, path, Action::Resume).await
@@ -249,7 +244,7 @@ pub(crate) async fn resume(
 /// Restarts a bridge.
 pub(crate) async fn restart(
     State(state): State<AppState>,
-    by: PolicyAdministrator,
+    by: By,
     Path(path): Path<(String, String)>,
 ) -> Answer<NoContent> {
     act(&state, by, path, Action::Restart).await

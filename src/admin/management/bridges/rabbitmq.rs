@@ -2,7 +2,7 @@
 
 use super::{act, key_of, node_of, not_found, observe, observe_one, remove};
 use crate::AppState;
-use crate::access::{PolicyAdministrator, Visible};
+use crate::access::{By, Visible};
 use crate::answers::Answer;
 use crate::api::pages::{List, Paging};
 use crate::preview::{Mode, OrPreview};
@@ -204,7 +204,7 @@ pub(crate) async fn shovel(
 /// Deletes a shovel.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    PolicyAdministrator(by): PolicyAdministrator,
+    By(by): By,
     Path(path): Path<(String, String)>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
@@ -214,7 +214,7 @@ pub(crate) async fn delete(
 /// Restarts a shovel.
 pub(crate) async fn restart(
     State(state): State<AppState>,
-    by: PolicyAdministrator,
+    by: By,
     Path(path): Path<(String, String)>,
 ) -> Answer<NoContent> {
     shovel_key(&state, path.clone())?;

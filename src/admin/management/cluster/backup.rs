@@ -3,7 +3,7 @@
 
 use super::of;
 use crate::AppState;
-use crate::access::{Monitor, Operator};
+use crate::access::By;
 use crate::answers::Answer;
 use crate::api::fields::Body;
 use crate::snapshot::{NewSnapshot, Progress, Started};
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 /// Shows the state of the last backup that this node has started.
-pub(crate) async fn progress(State(state): State<AppState>, _: Monitor) -> Answer<Json<Progress>> {
+pub(crate) async fn progress(State(state): State<AppState>) -> Answer<Json<Progress>> {
     of(&state)?;
     Ok(Json(state.backups.get()))
 }
@@ -22,7 +22,7 @@ pub(crate) async fn progress(State(state): State<AppState>, _: Monitor) -> Answe
 /// Starts a backup. The body's `folder` is a path on every node's machine.
 pub(crate) async fn begin(
     State(state): State<AppState>,
-    Operator(by): Operator,
+    By(by): By,
     body: Body<NewSnapshot>,
 ) -> Answer<Started> {
     let NewSnapshot { folder } = body.parse()?;

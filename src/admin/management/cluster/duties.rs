@@ -3,7 +3,7 @@
 
 use super::of;
 use crate::AppState;
-use crate::access::Administrator;
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
 use crate::model::Empty;
@@ -55,7 +55,7 @@ async fn set_duty(state: &AppState, name: &str, duty: Duty, by: &Actor) -> Answe
 /// Closes a node's connections, and moves its leaderships away.
 pub(crate) async fn drain(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<NodeName>,
 ) -> Answer<Json<Empty>> {
     set_duty(&state, &body.parse()?.name, Duty::Drained, &by).await
@@ -64,7 +64,7 @@ pub(crate) async fn drain(
 /// Ends a drain or a removal.
 pub(crate) async fn resume(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<NodeName>,
 ) -> Answer<Json<Empty>> {
     set_duty(&state, &body.parse()?.name, Duty::Serving, &by).await
@@ -73,7 +73,7 @@ pub(crate) async fn resume(
 /// Drains a node, and moves its replicas and its durable local queues away.
 pub(crate) async fn remove(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<Removal>,
 ) -> Answer<Json<Empty>> {
     let Removal { name, shrink } = body.parse()?;
@@ -89,10 +89,7 @@ pub(crate) async fn remove(
 }
 
 /// Lets the preferred nodes take over their groups now. Without that, they do so after 30 s.
-pub(crate) async fn rebalance(
-    State(state): State<AppState>,
-    Administrator(by): Administrator,
-) -> Answer<NoContent> {
+pub(crate) async fn rebalance(State(state): State<AppState>, By(by): By) -> Answer<NoContent> {
     let Some(cluster) = &state.options.cluster else { return Ok(NoContent) };
     cluster.engine.rebalance().await?;
     info!(target: "audit", audit = "change", peer = %by.peer, user = &*by.user, "balancing of leaders requested");

@@ -3,7 +3,7 @@
 use super::duties::{describe, local_durable_queues};
 use super::{full_name, is_member, of, other_nodes};
 use crate::AppState;
-use crate::access::Administrator;
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
 use axum::Json;
@@ -142,7 +142,7 @@ impl Definitions {
 /// Removes a node that will never come back, and its queues.
 pub(crate) async fn forget(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<Forget>,
 ) -> Answer<Json<Forgotten>> {
     remove_in_task(state, body.parse()?, false, by).await
@@ -151,7 +151,7 @@ pub(crate) async fn forget(
 /// Also declares the node's durable queues again.
 pub(crate) async fn forget_and_redeclare(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<Forget>,
 ) -> Answer<Json<Forgotten>> {
     remove_in_task(state, body.parse()?, true, by).await

@@ -17,7 +17,7 @@ pub(crate) mod moves;
 pub(crate) use forget::{forget, forget_and_redeclare};
 
 use crate::AppState;
-use crate::access::{Administrator, Caller};
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
 use crate::model::{self, Empty};
@@ -223,11 +223,7 @@ pub(crate) fn code(error: &Error) -> (StatusCode, &'static str) {
 }
 
 /// Shows the cluster.
-pub(crate) async fn status(
-    State(state): State<AppState>,
-    caller: Caller,
-) -> Answer<Json<fairlead_api::cluster::Cluster>> {
-    caller.check_sees_all()?;
+pub(crate) async fn status(State(state): State<AppState>) -> Answer<Json<fairlead_api::cluster::Cluster>> {
     let cluster = of(&state)?;
     let mut status = cluster.node.status();
     // The hash takes the longer the more is declared.
@@ -274,7 +270,7 @@ impl FromFields for Found {
 /// Founds the cluster without peers that were never started.
 pub(crate) async fn found(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<Found>,
 ) -> Answer<Json<Empty>> {
     let Found { without } = body.parse()?;

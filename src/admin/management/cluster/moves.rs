@@ -2,7 +2,7 @@
 
 use super::of;
 use crate::AppState;
-use crate::access::Administrator;
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
 use crate::model::cluster::RequestedMoves;
@@ -38,7 +38,7 @@ impl FromFields for Replication {
 /// Starts to move durable local queues into groups.
 pub(crate) async fn replicate(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<Replication>,
 ) -> Answer<Json<RequestedMoves>> {
     let Replication { vhost, queues } = body.parse()?;

@@ -14,14 +14,18 @@ use crate::parameters;
 use fairlead_bridge::Bridges;
 use fairlead_bridge::definition::Component;
 use fairlead_bridge::service::{Error, Outcome, Owner, Prepared, Proposal, Start, StoreError};
+use fairlead_engine::administration::Administration;
 use fairlead_engine::events::Actor;
 use futures_lite::future::block_on;
 
+/// The key that names the user whose permissions restrict a bridge.
+const OWNER: &str = "fairlead_owner";
 /// The memory of one entry in the report, at most.
 const REPORT_BYTES: usize = 4096;
 
 /// The import of the bridges of one file.
 pub(super) struct BridgeImport<'a> {
+    pub(super) administration: &'a Administration,
     pub(super) bridges: &'a Bridges,
     pub(super) owner: Owner,
     pub(super) by: Option<&'a Actor>,
@@ -36,20 +40,18 @@ impl BridgeImport<'_> {
         rules: &mut dyn Rules,
         report: &mut Imported,
     ) -> Result<(), Fault> {
-        file.for_each_bridge(|component, key, value| {
+        file.for_each_bridge(|component, key, fields| {
+            let (value, named_owner) = (fields.json("value"), fields.text(OWNER)?);
             rules.reserve(REPORT_BYTES)?;
             let subject = format!("{} '{:.255}' in virtual host '{:.255}'", component.name(), key.1, key.0);
             let may_overwrite = rules.overwrite_bridge(&subject, &format!("{} {value}", self.start));
             let start = if self.start { Start::Now } else { Start::Later };
-            let proposal = Proposal {
-                component,
-                key,
-                value: value.clone(),
-                owner: self.owner.clone(),
-                start,
-                is_durable: true,
-            };
-            let prepared = self.bridges.definitions().prepare(proposal).map_err(Error::Invalid);
+            let prepared = self.owner_of(named_owner.as_deref()).and_then(|owner| {
+                let proposal =
+                    Proposal { component, key, value: value.clone(), owner, start, is_durable: true };
+                self.bridges.definitions().prepare(proposal)
+            });
+            let prepared = prepared.map_err(Error::Invalid);
             match prepared.and_then(|prepared| self.store(prepared, may_overwrite, report)) {
                 Err(Error::Store(StoreError::NotOnDisk(error))) => return Err(error.into()),
                 Err(error) => {
@@ -60,6 +62,18 @@ impl BridgeImport<'_> {
             }
             Ok(())
         })
+    }
+
+    /// A bridge that was restricted by its user's permissions must not get the rights of the importer.
+    fn owner_of(&self, name: Option<&str>) -> Result<Owner, String> {
+        match name {
+            None => Ok(self.owner.clone()),
+            // A dry run has not created the users of the file.
+            Some(name) if self.dry_run && !name.is_empty() => Ok(self.owner.clone()),
+            Some(name) => self.administration.owner_named(name).ok_or_else(|| {
+                format!("its owner '{name:.255}' has no access; remove {OWNER} to give it your own rights")
+            }),
+        }
     }
 
     fn store(&self, prepared: Prepared, may_overwrite: bool, report: &mut Imported) -> Result<(), Error> {
@@ -97,6 +111,7 @@ pub(super) fn export(
             format!("the password of {} '{name}' in virtual host '{vhost}'", component.name())
         }));
         let exported = all.into_iter().map(|it| ExportedParameter {
+            fairlead_owner: it.restricted_to.as_deref().map(str::to_owned),
             parameter: parameters::of_bridge(component, it),
             fairlead_limits: None,
         });

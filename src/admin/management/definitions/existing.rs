@@ -1,6 +1,6 @@
 //! A copy of the broker's current definitions, to determine what an import would change.
 
-use fairlead_engine::access::{DeclaredAccess, Holder, Limit, Principal};
+use fairlead_engine::access::{DeclaredAccess, Holder, Limit};
 use fairlead_engine::administration::{
     Administration, Command, Permission, PolicyReport, TopicPermission, Trial, UserReport, VirtualHostReport,
 };
@@ -127,13 +127,13 @@ impl Existing {
     /// Whether a user may use a virtual host without a permission there.
     pub(super) fn is_unrestricted(&self, user: &str, administration: &Administration) -> bool {
         let without = self.hosts.keys().find(|vhost| !self.permissions.contains_key(&key(vhost, user)));
-        without.is_some_and(|vhost| administration.may_use(&Principal::named(user), vhost))
+        without.is_some_and(|vhost| administration.may_connect(user, vhost))
     }
 
     /// Whether the configuration file keeps a user out of a virtual host.
     pub(super) fn is_excluded_by_file(&self, user: &str, administration: &Administration) -> bool {
         self.configured.permissions.contains_key(user)
-            && self.hosts.keys().any(|vhost| !administration.may_use(&Principal::named(user), vhost))
+            && self.hosts.keys().any(|vhost| !administration.may_connect(user, vhost))
     }
 
     fn compare(&self, command: &Command, administration: &Administration, trial: &mut Trial) -> Difference {
@@ -195,6 +195,7 @@ impl Existing {
             Command::DeleteTopicPermission { .. }
             | Command::DeleteVirtualHost { .. }
             | Command::DeleteUser { .. }
+            | Command::RetireUser { .. }
             | Command::DeletePermission { .. }
             | Command::DeletePolicy { .. }
             | Command::DeleteOperatorPolicy { .. }

@@ -236,13 +236,20 @@ fn host_parameters(
         restrictions::limits(administration).into_iter().filter_map(|(holder, limits)| match holder {
             Holder::VirtualHost(vhost) if is_wanted(&vhost) => {
                 let (limits, fairlead_limits) = split_limits(limits, ["max-connections", "max-queues"]);
-                Some(ExportedParameter { parameter: parameters::of_limits(vhost, &limits), fairlead_limits })
+                Some(ExportedParameter {
+                    parameter: parameters::of_limits(vhost, &limits),
+                    fairlead_limits,
+                    fairlead_owner: None,
+                })
             }
             Holder::VirtualHost(_) | Holder::User(_) => None,
         });
     let policies = administration.operator_policies().into_iter().filter(|one| is_wanted(&one.vhost));
-    let policies = policies
-        .map(|one| ExportedParameter { parameter: parameters::of_policy(&one), fairlead_limits: None });
+    let policies = policies.map(|one| ExportedParameter {
+        parameter: parameters::of_policy(&one),
+        fairlead_limits: None,
+        fairlead_owner: None,
+    });
     Serialised::all(limits.chain(policies))
 }
 

@@ -21,7 +21,7 @@ mod sections;
 mod startup;
 
 use crate::AppState;
-use crate::access::{Administrator, BridgeOwner};
+use crate::access::{BridgeOwner, By};
 use crate::answers::{Answer, Fault};
 use crate::api::fields::LargeBody;
 use crate::api::{Fields, check_vhost};
@@ -185,7 +185,7 @@ pub(crate) struct ExportParameters {
 /// Shows all definitions, or those of one virtual host.
 pub(crate) async fn show(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     vhost: Option<Path<String>>,
     Query(ExportParameters { secrets }): Query<ExportParameters>,
 ) -> Answer<Json<Export>> {
@@ -229,7 +229,7 @@ impl Input for LargeBody<Export> {
 /// Imports definitions, and answers when all is on disk.
 pub(crate) async fn take(
     State(state): State<AppState>,
-    (_, BridgeOwner(by, owner)): (Administrator, BridgeOwner),
+    BridgeOwner(by, owner): BridgeOwner,
     vhost: Option<Path<String>>,
     Query(Parameters { dry_run, start_bridges, confirm }): Query<Parameters>,
     LargeBody(mut body, _): LargeBody<Export>,
@@ -247,13 +247,14 @@ pub(crate) async fn take(
         let text = file::text(file)?;
         let vhost = vhost.as_ref().map(|Path(vhost)| vhost.as_str());
         let definitions = Definitions::parse(&text, vhost)?;
-        let mut plan = Plan::new(&administration, &definitions, &mut body, forecast)?;
+        let mut plan = Plan::new(&administration, &definitions, &mut body, (forecast, Some(&by)))?;
         if let Some(forecast) = plan.forecast.take() {
             let request = [vhost.unwrap_or_default().as_bytes(), text.as_bytes()];
             plan.report.preview = mode.decide(forecast.finish(&request, None))?;
         }
         let last = if dry_run { None } else { plan.carry_out(&administration, &definitions, Some(&by))? };
         let import = BridgeImport {
+            administration: &administration,
             bridges: &state.options.bridges,
             owner,
             by: Some(&by),

@@ -58,6 +58,11 @@ pub(super) trait Rules {
     /// How much of a command may overwrite an existing object. This is called for every command.
     fn overwrite(&mut self, command: &Command, object: &Fields) -> Step;
 
+    /// Whether the last command may create its missing object.
+    fn creates(&mut self, _: &Command) -> bool {
+        true
+    }
+
     /// Decides whether the import goes on without the last command, which cannot be carried out.
     fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault>;
 
@@ -86,9 +91,9 @@ impl Plan {
         administration: &Administration,
         definitions: &Definitions<'_>,
         rules: &mut dyn Rules,
-        forecast: Option<Forecast>,
+        (forecast, by): (Option<Forecast>, Option<&Actor>),
     ) -> Result<Plan, Fault> {
-        let (existing, mut trial) = (Existing::of(administration), administration.trial());
+        let (existing, mut trial) = (Existing::of(administration), administration.trial(by));
         let mut plan = Plan { forecast, ..Plan::default() };
         let mut overwritten = HashSet::new();
         definitions.for_each(|Entry { place, fields, size, commands, left_out, warnings }| {
@@ -108,11 +113,14 @@ impl Plan {
                     bytes += 4 * line.len();
                     plan.report.warnings.push(line);
                 }
+                let mut overwrite = rules.overwrite(&command, fields);
+                if difference == Difference::New && !rules.creates(&command) {
+                    difference = Difference::None;
+                }
                 if let (Command::PutUser { name, secret: None, .. }, Difference::New) = (&command, difference)
                 {
                     plan.report.incomplete.insert(format!("the password of user '{name}'"));
                 }
-                let mut overwrite = rules.overwrite(&command, fields);
                 // The last entry for a user or a permission counts, even if it equals what the broker had before.
                 if let Some(key) = access_key(&command) {
                     if overwritten.contains(&key) {

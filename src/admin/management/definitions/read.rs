@@ -252,7 +252,7 @@ impl<'t> Definitions<'t> {
     /// Reads the definitions of bridges, which [`Definitions::for_each`] has checked for their form and passed over.
     pub(super) fn for_each_bridge(
         &self,
-        mut visit: impl FnMut(Component, Key, &serde_json::Value) -> Result<(), Fault>,
+        mut visit: impl FnMut(Component, Key, &Fields) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
         ["parameters", OWN_BRIDGES].into_iter().try_for_each(|section| {
             self.sections.for_each(section, |_, json| {
@@ -261,7 +261,7 @@ impl<'t> Definitions<'t> {
                     return Ok(());
                 };
                 let vhost = Object { fields: &fields, only: self.only }.vhost()?;
-                visit(component, (vhost.into(), fields.needed_text("name")?.into()), fields.json("value"))
+                visit(component, (vhost.into(), fields.needed_text("name")?.into()), &fields)
             })
         })
     }

@@ -1,8 +1,9 @@
 //! Imports the configured definitions file at startup.
 //!
 //! The import creates missing objects, and applies the entries that have changed in the file since its last import. An
-//! object that was only changed over HTTP keeps its settings. To detect changed entries, a digest of each is stored as an
-//! annotation. Every node has its own digests, so that a node with an older file does not undo a newer one.
+//! object that was only changed over HTTP keeps its settings, and deleted access and policies stay deleted. To detect
+//! changed entries, a digest of each is stored as an annotation. Every node has its own digests, so that a node with an
+//! older file does not undo a newer one.
 
 use super::Imported;
 use super::bridges::BridgeImport;
@@ -14,9 +15,10 @@ use crate::api::changes::administer;
 use crate::api::{Fields, subject};
 use fairlead_bridge::Bridges;
 use fairlead_bridge::service::Owner;
+use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{Administration, AnnotationKey, Command};
 use fairlead_engine::auth::{GUEST, Secret};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The beginning of the topic of every importer's annotations.
@@ -37,11 +39,15 @@ struct AtStartup<'a> {
     administration: &'a Administration,
     /// Empty if no import was recorded.
     before: Digests,
+    /// The entries that any importer has recorded, with their digests. A missing one was deleted afterwards.
+    imported: BTreeSet<(Arc<str>, Arc<str>)>,
     /// Whether an entry without a digest is new. Otherwise it may have been imported without a record.
     is_history_known: bool,
     now: Digests,
     /// The entries of the last command.
     last: Vec<Arc<str>>,
+    /// The virtual hosts and users that this import creates. They get all their entries, even if those were deleted.
+    created: BTreeSet<Holder>,
     failures: Vec<(Place, String)>,
 }
 
@@ -105,6 +111,36 @@ impl Rules for AtStartup<'_> {
             && !self.before.contains_key(HAS_REMOVED_LIMITS)
             && !self.before.contains_key(name.as_str());
         if self.note(name, digest) && !may_be_unrecorded { Step::Apply } else { Step::Skip }
+    }
+
+    fn creates(&mut self, command: &Command) -> bool {
+        let host = |name: &str| Holder::VirtualHost(name.into());
+        let user = |name: &str| Holder::User(name.into());
+        let parents = match command {
+            Command::PutVirtualHost { name, .. } => {
+                self.created.insert(host(name));
+                return true;
+            }
+            Command::PutUser { .. } => vec![],
+            Command::SetLimit { holder, .. } => vec![holder.clone()],
+            Command::PutPermission(it) => vec![host(&it.vhost), user(&it.user)],
+            Command::PutTopicPermission(it) => vec![host(&it.vhost), user(&it.user)],
+            Command::PutPolicy { vhost, .. } | Command::PutOperatorPolicy { vhost, .. } => vec![host(vhost)],
+            _ => return true,
+        };
+        let was_imported =
+            |name: &Arc<str>| self.imported.contains(&(Arc::clone(name), Arc::clone(&self.now[name])));
+        let was_deleted =
+            self.last.iter().all(was_imported) && !parents.iter().any(|it| self.created.contains(it));
+        if was_deleted {
+            tracing::warn!(
+                what = subject(command),
+                "an item of the definitions was deleted after its import, and stays deleted"
+            );
+        } else if let Command::PutUser { name, .. } = command {
+            self.created.insert(user(name));
+        }
+        !was_deleted
     }
 
     fn failed(&mut self, place: Place, fault: String) -> Result<(), Fault> {
@@ -181,22 +217,28 @@ pub(super) fn import(
     }
     let is_history_known =
         !before.is_empty() || (node == SINGLE_BROKER && has_imported(administration, FIRST_USER));
+    let mut histories = administration.annotations(TOPICS);
+    let of_first_user = topic_of(FIRST_USER);
+    histories.retain(|key, _| key.topic != of_first_user && node != FIRST_USER);
     let mut rules = AtStartup {
         administration,
+        imported: histories.into_iter().map(|(key, digest)| (key.name, digest)).collect(),
         before,
         is_history_known,
         now: Digests::new(),
         last: Vec::new(),
+        created: BTreeSet::new(),
         failures: Vec::new(),
     };
     let definitions = Definitions::parse(text, None)?;
-    let mut plan = Plan::new(administration, &definitions, &mut rules, None)?;
+    let mut plan = Plan::new(administration, &definitions, &mut rules, (None, None))?;
     // A file that was imported before cannot be wrong in itself.
     if !rules.failures.is_empty() && rules.before.get(WHOLE_FILE) != Some(&whole) {
         check_on_empty_broker(administration, &definitions, &rules.failures)?;
     }
     plan.carry_out(administration, &definitions, None)?;
     let import = BridgeImport {
+        administration,
         bridges,
         owner: Owner::File,
         by: None,
@@ -217,7 +259,7 @@ fn check_on_empty_broker(
     definitions: &Definitions<'_>,
     failures: &[(Place, String)],
 ) -> Result<(), Fault> {
-    let mut trial = administration.trial().without_topologies();
+    let mut trial = administration.trial(None).without_topologies();
     definitions.for_each(|entry| {
         for fault in entry.commands.into_iter().filter_map(|command| trial.try_out(&command).err()) {
             if failures.contains(&(entry.place, fault.to_string())) {

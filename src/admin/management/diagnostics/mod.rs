@@ -19,27 +19,37 @@ pub(crate) mod ties;
 mod topology;
 mod traffic;
 
+use crate::access::Guard;
 use crate::openapi::Routes;
 
 pub(crate) fn add(routes: &mut Routes) {
     routes.get(
+        Guard::Read,
         &["/api/topology/{vhost}"],
         topology::show,
         "Show how exchanges, queues and consumers are connected",
     );
-    routes.get(&["/api/traffic", "/api/traffic/{vhost}"], traffic::show, "Show the sums over all queues");
     routes.get(
+        Guard::Read,
+        &["/api/traffic", "/api/traffic/{vhost}"],
+        traffic::show,
+        "Show the sums over all queues",
+    );
+    routes.get(
+        Guard::Read,
         &["/api/discards", "/api/discards/{vhost}"],
         discards::show,
         "Count the discarded messages by reason",
     );
-    routes.get(&["/api/search"], search::search, "Find objects of any kind by name");
+    routes.get(Guard::Read, &["/api/search"], search::search, "Find objects of any kind by name");
     routes.post(
+        Guard::SetPolicies,
         &["/api/policies/{vhost}/{name}/preview"],
         preview::policy,
         "Show what a policy would change",
     );
     routes.post(
+        Guard::Administer,
         &["/api/operator-policies/{vhost}/{name}/preview"],
         preview::operator_policy,
         "Show what an operator policy would change",

@@ -1,7 +1,6 @@
 //! The dry run of a policy as a route of its own, which also lists the exchanges that the policy matches.
 
 use crate::AppState;
-use crate::access::{Administrator, PolicyAdministrator};
 use crate::answers::{Answer, Fault};
 use crate::api::fields::Body;
 use crate::api::policies::{self, NewPolicy};
@@ -26,7 +25,6 @@ pub(crate) struct PolicyPreview {
 
 pub(super) async fn policy(
     State(state): State<AppState>,
-    _: PolicyAdministrator,
     Path(path): Path<(String, String)>,
     body: Body<NewPolicy>,
 ) -> Answer<Json<PolicyPreview>> {
@@ -35,7 +33,6 @@ pub(super) async fn policy(
 
 pub(super) async fn operator_policy(
     State(state): State<AppState>,
-    _: Administrator,
     Path(path): Path<(String, String)>,
     body: Body<NewPolicy>,
 ) -> Answer<Json<PolicyPreview>> {

@@ -7,6 +7,7 @@ use crate::cluster::clients;
 use crate::lists::queue_selection::indexes;
 use axum::Json;
 use axum::extract::{Query, State};
+use fairlead_engine::access::Action;
 use fairlead_engine::report::client_name;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -116,7 +117,7 @@ pub(super) async fn search(
     {
         ranking.offer(Kind::Connection, Some(&it.vhost), &it.name, client_name(&it.client_properties));
     }
-    if caller.as_administrator().is_ok() {
+    if caller.may(&state, Action::Administer) {
         state.administration.users().iter().for_each(|it| ranking.offer(Kind::User, None, &it.name, None));
     }
     Ok(Json(ranking.best.into_iter().map(|(_, result)| result).collect()))

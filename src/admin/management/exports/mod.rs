@@ -8,7 +8,7 @@
 mod slot;
 
 use crate::AppState;
-use crate::access::Administrator;
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::model::exports::{ExportFile, export_source};
 use crate::openapi::{Operation, Output};
@@ -47,7 +47,7 @@ impl Default for Exports {
 }
 
 /// Shows which brokers a backup must read.
-pub(crate) async fn source(State(state): State<AppState>, _: Administrator) -> Json<ExportSource> {
+pub(crate) async fn source(State(state): State<AppState>) -> Json<ExportSource> {
     let status = state.options.cluster.as_ref().map(|cluster| cluster.status());
     Json(export_source(&state.options.node, state.broker.data_id(), status))
 }
@@ -55,7 +55,7 @@ pub(crate) async fn source(State(state): State<AppState>, _: Administrator) -> J
 /// Reserves an export. Repeating the request has no effect.
 pub(crate) async fn reserve(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(id): Path<u64>,
 ) -> Answer<NoContent> {
     if state.exports.slot.reserve(id, Instant::now())? {
@@ -86,21 +86,13 @@ async fn enforce_limits(state: AppState, id: u64) {
 }
 
 /// Restarts the idle timeout of an export.
-pub(crate) async fn renew(
-    State(state): State<AppState>,
-    _: Administrator,
-    Path(id): Path<u64>,
-) -> Answer<NoContent> {
+pub(crate) async fn renew(State(state): State<AppState>, Path(id): Path<u64>) -> Answer<NoContent> {
     state.exports.slot.renew(id, Instant::now())?;
     Ok(NoContent)
 }
 
 /// Has all nodes choose the same moment for the export that each has reserved.
-pub(crate) async fn cut(
-    State(state): State<AppState>,
-    _: Administrator,
-    Path(id): Path<u64>,
-) -> Answer<NoContent> {
+pub(crate) async fn cut(State(state): State<AppState>, Path(id): Path<u64>) -> Answer<NoContent> {
     let node = state.broker.node().ok_or(Fault::NoCluster)?;
     state.exports.slot.renew(id, Instant::now())?;
     node.cut_export(id).await?;
@@ -110,7 +102,6 @@ pub(crate) async fn cut(
 /// Lists the files of an export. The first request fixes their contents.
 pub(crate) async fn open(
     State(state): State<AppState>,
-    _: Administrator,
     Path(id): Path<u64>,
 ) -> Answer<Json<Vec<ExportFile>>> {
     let open = move || {
@@ -152,7 +143,6 @@ impl Output for Part {
 /// Reads up to 8 MiB of a file.
 pub(crate) async fn read(
     State(state): State<AppState>,
-    _: Administrator,
     Path(id): Path<u64>,
     Query(Place { file, offset }): Query<Place>,
 ) -> Answer<Part> {
@@ -168,11 +158,7 @@ pub(crate) async fn read(
 }
 
 /// Ends an export, so that its journal segments can be freed.
-pub(crate) async fn end(
-    State(state): State<AppState>,
-    _: Administrator,
-    Path(id): Path<u64>,
-) -> Answer<NoContent> {
+pub(crate) async fn end(State(state): State<AppState>, Path(id): Path<u64>) -> Answer<NoContent> {
     state.exports.slot.renew(id, Instant::now())?;
     state.broker.cancel_export(id);
     state.exports.slot.release(id);

@@ -47,6 +47,7 @@ use crate::cluster::clients::Scope;
 use crate::{AppState, Listeners};
 use axum::extract::State;
 use fairlead_bridge::service::Observed;
+use fairlead_engine::access::Action;
 use fairlead_engine::report::ConsumerReport;
 use scan::Scan;
 use std::sync::Arc;
@@ -210,7 +211,7 @@ pub(crate) async fn all(
     visible: Visible,
     paging: Paging,
 ) -> Answer<List<Finding>> {
-    let (findings, sees_all) = (state.findings.current(), caller.check_sees_all().is_ok());
+    let (findings, sees_all) = (state.findings.current(), caller.may(&state, Action::Monitor));
     let is_visible = |object: &Object| object.vhost.as_deref().is_some_and(|vhost| visible.includes(vhost));
     let is_shown = |it: &&Finding| match it.object.vhost {
         Some(_) => is_visible(&it.object),
@@ -229,6 +230,8 @@ pub(crate) async fn all(
         {
             format!("{}{keys}", it.summary).into()
         }
+        // The details name a connection, which may be another tenant's.
+        (Code::MemoryAlarm, _) if !sees_all => nodes::MEMORY_ALARM.into(),
         _ => it.summary.clone(),
     };
     paging.list(

@@ -9,7 +9,7 @@ use fairlead_engine::counters::Counter;
 
 /// A certificate is reported this long before it expires, in seconds.
 const CERTIFICATE_NOTICE: u64 = 14 * 86_400;
-const MEMORY_ALARM: &str = "Publishers are blocked, because the broker is short of memory.";
+pub(super) const MEMORY_ALARM: &str = "Publishers are blocked, because the broker is short of memory.";
 const DISK_ALARM: &str = "Publishers are blocked, because the disk is almost full.";
 const OTHER_DISK_ACTION: &str = "Consume or purge the largest queues, which `fairlead ctl doctor` names on that node, or \
     enlarge its disk. Stopping that node unblocks the publishers of replicated queues at once.";

@@ -60,12 +60,12 @@ struct Waiting {
 pub(crate) async fn deliver(request: QueueRequest<Deliver>) -> Result<Json<Report>, Failure> {
     let QueueRequest {
         state,
-        manager,
+        caller,
         vhost,
         queue,
         body: Deliver { count, include_scheduled, paged, filters },
     } = request;
-    let mut session = Session::open(&state, &manager, vhost.clone())?;
+    let mut session = Session::open(&state, &caller, vhost.clone())?;
     let work = async move {
         let (filters, heads) =
             (filters.with_state(&[EntryState::Delayed])?, Collect::Messages { offset: 0, length: 0 });

@@ -9,7 +9,7 @@ use super::session::Session;
 use super::transfer::Transfer;
 use super::{Failure, PayloadEncoding, check_names, typed};
 use crate::AppState;
-use crate::access::Manager;
+use crate::access::Caller;
 use crate::answers::Fault;
 use crate::api::fields::{Arguments, Fields, FromFields, LargeBody};
 use crate::openapi::{Input, Operation};
@@ -141,7 +141,7 @@ fn apply(message: &mut Message, changes: &HeadEdit, readers: &HeadReaders) -> Re
 /// Publishes an edited copy of a message, and removes the original when the copy is confirmed.
 pub(crate) async fn edit(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, queue)): Path<(String, String)>,
     body: LargeBody<Edit>,
 ) -> Result<Json<Edited>, Failure> {
@@ -154,8 +154,8 @@ pub(crate) async fn edit(
         remove: edit.remove_headers.unwrap_or_default(),
         body: body.map(Into::into),
     };
-    changes.set.push((EDITED_BY.to_owned(), Value::Text(manager.user().0.user.to_string())));
-    let mut session = Session::open(&state, &manager, vhost)?;
+    changes.set.push((EDITED_BY.to_owned(), Value::Text(caller.subject.name().to_string())));
+    let mut session = Session::open(&state, &caller, vhost)?;
     session.connection.caller().permit(&[Right::Write.exchange("")])?;
     let work = async move {
         let wanted = (Filters::for_id(edit.id), EntryState::Ready);

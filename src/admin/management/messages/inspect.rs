@@ -59,8 +59,8 @@ impl Output for BodyPart {
 
 /// Returns a part of a message's body.
 pub(crate) async fn body(request: QueueRequest<Download>) -> Result<BodyPart, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Download { id, offset, delayed } } = request;
-    let mut session = Session::open(&state, &manager, vhost)?;
+    let QueueRequest { state, caller, vhost, queue, body: Download { id, offset, delayed } } = request;
+    let mut session = Session::open(&state, &caller, vhost)?;
     let work = async move {
         let among = if delayed { EntryState::Delayed } else { EntryState::Either };
         let collect = Collect::Messages { offset, length: ANSWER_BYTES };
@@ -117,8 +117,8 @@ pub(crate) struct MessageSummary {
 
 /// Counts messages by the queue and the reason of their latest death.
 pub(crate) async fn summary(request: QueueRequest<Summarise>) -> Result<Json<MessageSummary>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Summarise { filters } } = request;
-    let mut session = Session::open(&state, &manager, vhost)?;
+    let QueueRequest { state, caller, vhost, queue, body: Summarise { filters } } = request;
+    let mut session = Session::open(&state, &caller, vhost)?;
     let work = async move {
         let mut finder =
             Finder::open(&session, &queue, filters.with_any_state()?, Collect::Deaths, PAGE_TIME)?;

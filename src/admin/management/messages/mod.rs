@@ -28,7 +28,7 @@ pub(crate) mod transfer;
 mod typed;
 
 use crate::AppState;
-use crate::access::Manager;
+use crate::access::Caller;
 use crate::answers::Fault;
 use crate::api::fields::{Body, Fields, FromFields};
 use crate::openapi::{Input, Operation};
@@ -159,7 +159,7 @@ pub(crate) enum PayloadEncoding {
 /// A request to read or move the messages of a queue.
 pub(crate) struct QueueRequest<T> {
     state: AppState,
-    manager: Manager,
+    caller: Caller,
     vhost: String,
     queue: String,
     body: T,
@@ -169,10 +169,10 @@ impl<T: FromFields> FromRequestParts<AppState> for QueueRequest<T> {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Response> {
-        let (manager, Path((vhost, queue)), body) =
-            <(Manager, Path<(String, String)>, Body<T>)>::from_request_parts(parts, state).await?;
+        let (caller, Path((vhost, queue)), body) =
+            <(Caller, Path<(String, String)>, Body<T>)>::from_request_parts(parts, state).await?;
         let body = body.parse().map_err(IntoResponse::into_response)?;
-        Ok(QueueRequest { state: state.clone(), manager, vhost, queue, body })
+        Ok(QueueRequest { state: state.clone(), caller, vhost, queue, body })
     }
 }
 

@@ -4,7 +4,7 @@ use super::properties::{self, Properties};
 use super::session::{ENGINE_TIMEOUT, SESSION, Session};
 use super::{Failure, PayloadEncoding};
 use crate::AppState;
-use crate::access::{Administrator, Manager};
+use crate::access::Caller;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
 use crate::api::fields::{FromFields, LargeBody};
@@ -123,7 +123,7 @@ pub(super) fn checked<'a>(
 /// Publishes a message, and answers when it is confirmed.
 pub(crate) async fn publish(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     body: LargeBody<NewMessage>,
 ) -> Result<Json<Published>, Failure> {
@@ -133,7 +133,7 @@ pub(crate) async fn publish(
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
     let now = state.broker.clock().now();
     let publish = checked(&exchange, &key, &head, &body, now)?;
-    let mut session = Session::open(&state, &manager, vhost.clone())?;
+    let mut session = Session::open(&state, &caller, vhost.clone())?;
     session.connection.caller().permit(&[Right::Write.topic(&exchange, &key)])?;
     // This comes first, so that a client cannot escape the audit trail by going away.
     session.audit("sent", &exchange, Some(&key), 1);
@@ -176,8 +176,7 @@ async fn ask_owner(
 /// Sets the retained MQTT message of a routing key, without sending it to subscribers. An empty payload removes it.
 pub(crate) async fn retain(
     State(state): State<AppState>,
-    _: Administrator,
-    manager: Manager,
+    caller: Caller,
     Path(vhost): Path<String>,
     Query(Replaced { replaces }): Query<Replaced>,
     body: LargeBody<NewMessage>,
@@ -190,7 +189,7 @@ pub(crate) async fn retain(
     let body = decode_payload(payload, payload_encoding, state.options.configuration.message_size())?;
     let content =
         Content::new(&checked("", &key, &head, &body, state.broker.clock().now())?.message.to_shared(), true);
-    let mut session = Session::open(&state, &manager, vhost.clone())?;
+    let mut session = Session::open(&state, &caller, vhost.clone())?;
     let (bytes, messages) = state.options.configuration.retained_limits();
     for request in ensure_queues(bytes, messages) {
         session.ask(request).await?;

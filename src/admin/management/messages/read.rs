@@ -264,10 +264,10 @@ impl Listing {
 
 /// Gets messages, and settles them when the response is complete.
 pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Get { options, ackmode: outcome } } = request;
+    let QueueRequest { state, caller, vhost, queue, body: Get { options, ackmode: outcome } } = request;
     let mut listing = Listing::new(options);
     let _slot = state.reading_slots.take().await?;
-    let mut session = Session::open(&state, &manager, vhost)?;
+    let mut session = Session::open(&state, &caller, vhost)?;
     while listing.room() > 0
         && let Some(received) = session.get(&queue).await?
     {
@@ -280,8 +280,8 @@ pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Fa
 
 /// Shows messages. They keep their state, and are not marked as redelivered.
 pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body } = request;
-    let session = Session::open(&state, &manager, vhost)?;
+    let QueueRequest { state, caller, vhost, queue, body } = request;
+    let session = Session::open(&state, &caller, vhost)?;
     state.reading_slots.run(list(session, queue, body)).await.map(Json)
 }
 

@@ -5,7 +5,7 @@ use super::publish::checked;
 use super::session::Session;
 use super::{Failure, check_names};
 use crate::AppState;
-use crate::access::Manager;
+use crate::access::Caller;
 use crate::answers::Fault;
 use crate::api::exchanges::name_of;
 use crate::api::fields::{Body, Fields, FromFields};
@@ -56,12 +56,12 @@ pub(crate) struct Reached {
 /// Lists the queues that a message with this key and these headers would reach.
 pub(crate) async fn route(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path((vhost, name)): Path<(String, String)>,
     body: Body<Route>,
 ) -> Result<Json<Reached>, Failure> {
     let (exchange, Route { routing_key: key, head, explain, .. }) = (name_of(name), body.parse()?);
-    let session = Session::open(&state, &manager, vhost)?;
+    let session = Session::open(&state, &caller, vhost)?;
     // Comparing very many bindings would hold up the connections of this thread.
     let task = tokio::task::spawn_blocking(move || {
         // One more step reveals that the route continues.

@@ -5,7 +5,7 @@
 
 use super::Failure;
 use crate::AppState;
-use crate::access::Manager;
+use crate::access::Caller;
 use crate::answers::Fault;
 use fairlead_engine::events::Actor;
 use fairlead_engine::search::{Discard, Found, FoundMessage, Search};
@@ -96,10 +96,12 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn open(state: &AppState, manager: &Manager, vhost: String) -> Result<Session, Failure> {
-        let (by, principal) = manager.user();
-        let (broker, connection) =
-            (Arc::clone(&state.broker), state.administration.connect_for(&by, principal, &vhost)?);
+    pub(super) fn open(state: &AppState, caller: &Caller, vhost: String) -> Result<Session, Failure> {
+        let by = caller.actor();
+        let (broker, connection) = (
+            Arc::clone(&state.broker),
+            state.administration.connect_for(&by, caller.subject.clone(), &vhost)?,
+        );
         let (deadline, (events, received, held)) = (Instant::now() + ENGINE_TIMEOUT, Default::default());
         let mut session =
             Session { broker, connection, by, vhost, deadline, events, received, held, published: 0 };

@@ -152,37 +152,32 @@ impl FromFields for Discard {
 
 /// Moves ready messages to the queue `destination`.
 pub(crate) async fn move_to(request: QueueRequest<Move>) -> Result<Json<Report>, Failure> {
-    let QueueRequest {
-        state,
-        manager,
-        vhost,
-        queue,
-        body: Move { destination, keep_routing_key, selection },
-    } = request;
+    let QueueRequest { state, caller, vhost, queue, body: Move { destination, keep_routing_key, selection } } =
+        request;
     if destination == queue {
         return Err(
             Fault::Body("destination is the source queue, expected a different queue".to_owned()).into()
         );
     }
-    let session = Session::open(&state, &manager, vhost)?;
+    let session = Session::open(&state, &caller, vhost)?;
     state.reading_slots.run(run(session, queue, Action::Move(destination), selection, keep_routing_key)).await
 }
 
 /// Moves dead letters to the queues in which they failed.
 pub(crate) async fn retry(request: QueueRequest<Retry>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Retry { keep_routing_key, selection } } = request;
+    let QueueRequest { state, caller, vhost, queue, body: Retry { keep_routing_key, selection } } = request;
     state
         .reading_slots
-        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Retry, selection, keep_routing_key))
+        .run(run(Session::open(&state, &caller, vhost)?, queue, Action::Retry, selection, keep_routing_key))
         .await
 }
 
 /// Deletes ready or delayed messages without dead-lettering them.
 pub(crate) async fn discard(request: QueueRequest<Discard>) -> Result<Json<Report>, Failure> {
-    let QueueRequest { state, manager, vhost, queue, body: Discard { selection } } = request;
+    let QueueRequest { state, caller, vhost, queue, body: Discard { selection } } = request;
     state
         .reading_slots
-        .run(run(Session::open(&state, &manager, vhost)?, queue, Action::Discard, selection, None))
+        .run(run(Session::open(&state, &caller, vhost)?, queue, Action::Discard, selection, None))
         .await
 }
 

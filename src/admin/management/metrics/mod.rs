@@ -4,6 +4,7 @@
 //! ten thousand reply queues do not create ten thousand series. The totals always include all queues of this node.
 
 pub(crate) mod journal;
+pub(crate) mod names;
 pub(crate) mod process;
 pub(crate) mod rabbitmq;
 mod streams;

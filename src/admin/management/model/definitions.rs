@@ -120,4 +120,7 @@ pub(crate) struct ExportedParameter {
     /// The limits that RabbitMQ does not have.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fairlead_limits: Option<Limits>,
+    /// The user whose permissions restrict a bridge. It is empty if that user may no longer run the bridge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fairlead_owner: Option<String>,
 }

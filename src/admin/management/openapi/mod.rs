@@ -11,6 +11,7 @@ pub(crate) mod schemas;
 
 pub(crate) use operation::{Input, Operation, Output};
 
+use crate::access::Guard;
 use crate::model::Table;
 use crate::{AppState, sessions};
 use axum::Router;
@@ -61,25 +62,35 @@ type Responding = Pin<Box<dyn Future<Output = Response> + Send>>;
 #[derive(Clone)]
 struct Erased(Arc<dyn Fn(Request, AppState) -> Responding + Send + Sync>);
 
-impl Handler<(), AppState> for Erased {
+#[derive(Clone)]
+struct Guarded(Guard, Erased);
+
+impl Handler<(), AppState> for Guarded {
     type Future = Responding;
 
     fn call(self, request: Request, state: AppState) -> Responding {
-        (self.0)(request, state)
+        let Guarded(guard, Erased(handler)) = self;
+        Box::pin(async move {
+            let (mut parts, body) = request.into_parts();
+            match guard.check(&state, &mut parts).await {
+                Ok(()) => handler(Request::from_parts(parts, body), state).await,
+                Err(fault) => fault.into_response(),
+            }
+        })
     }
 }
 
 macro_rules! methods {
     ($($method:ident),*) => {$(
-        /// Routes this method to `handler`, and adds one operation per path to the document.
-        pub(crate) fn $method<H, T>(&mut self, paths: Paths, handler: H, summary: &'static str) -> &mut Route
+        /// Routes this method to `handler` for the clients that pass `guard`, and adds one operation per path to the document.
+        pub(crate) fn $method<H, T>(&mut self, guard: Guard, paths: Paths, handler: H, summary: &'static str) -> &mut Route
         where
             H: Handler<T, AppState> + Documented<T>,
             T: 'static,
         {
             let route = Route { method: stringify!($method), paths, summary, describe: H::describe, extra_error: None };
             let erased = Erased(Arc::new(move |request, state| Box::pin(handler.clone().call(request, state))));
-            self.add(route, &routing::$method(erased))
+            self.add(route, &routing::$method(Guarded(guard, erased)))
         }
     )*};
 }

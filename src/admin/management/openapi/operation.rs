@@ -5,9 +5,7 @@
 
 use super::schemas::Schemas;
 use crate::AppState;
-use crate::access::{
-    Administrator, BridgeOwner, Caller, Manager, Monitor, Operator, PolicyAdministrator, Visible,
-};
+use crate::access::{BridgeOwner, By, Caller, Visible};
 use crate::api::pages::Paging;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, Method, StatusCode};
@@ -147,14 +145,9 @@ impl<T> Input for Path<T> {}
 impl<T> Input for Option<Path<T>> {}
 // The response type determines which of these parameters apply.
 impl Input for Paging {}
-impl Input for Administrator {}
-impl Input for (Administrator, BridgeOwner) {}
 impl Input for BridgeOwner {}
+impl Input for By {}
 impl Input for Caller {}
-impl Input for Manager {}
-impl Input for Monitor {}
-impl Input for Operator {}
-impl Input for PolicyAdministrator {}
 impl Input for Visible {}
 
 impl<T: JsonSchema> Input for Query<T> {

@@ -1,6 +1,5 @@
 //! `/api/feature-flags`: the RabbitMQ feature flags whose features Fairlead implements. They are always enabled.
 
-use crate::access::Administrator;
 use crate::answers::{Answer, Fault};
 use crate::api::pages::{List, Paging};
 use crate::model::Table;
@@ -46,7 +45,7 @@ pub(crate) async fn flags(paging: Paging) -> Answer<List<FeatureFlag>> {
 }
 
 /// Succeeds for a flag that there is.
-pub(crate) async fn enable(_: Administrator, Path(name): Path<String>) -> Answer<NoContent> {
+pub(crate) async fn enable(Path(name): Path<String>) -> Answer<NoContent> {
     let known = FLAGS.map(|(name, _)| name);
     if known.contains(&name.as_str()) {
         return Ok(NoContent);

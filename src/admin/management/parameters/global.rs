@@ -2,7 +2,7 @@
 
 use super::{NewParameter, not_found};
 use crate::AppState;
-use crate::access::{Administrator, PolicyAdministrator};
+use crate::access::By;
 use crate::answers::{Answer, Fault};
 use crate::api::changes::Stored;
 use crate::api::fields::{Body, FromFields};
@@ -67,21 +67,13 @@ pub(crate) fn cluster_name(state: &AppState) -> String {
 }
 
 /// Lists all global parameters. They may hold secrets, so not every reader may see them.
-pub(crate) async fn all(
-    State(state): State<AppState>,
-    _: PolicyAdministrator,
-    paging: Paging,
-) -> Answer<List<Parameter>> {
+pub(crate) async fn all(State(state): State<AppState>, paging: Paging) -> Answer<List<Parameter>> {
     let all = Vec::from_iter(state.administration.global_parameters());
     paging.list(&all, |(name, _)| name, |(name, json)| parameter(name, json))
 }
 
 /// Shows one global parameter.
-pub(crate) async fn one(
-    State(state): State<AppState>,
-    _: PolicyAdministrator,
-    Path(name): Path<String>,
-) -> Answer<Json<Parameter>> {
+pub(crate) async fn one(State(state): State<AppState>, Path(name): Path<String>) -> Answer<Json<Parameter>> {
     let value = state.administration.global_parameters().remove(name.as_str());
     Ok(Json(parameter(&name, &value.ok_or_else(|| not_found(&name))?)))
 }
@@ -89,7 +81,7 @@ pub(crate) async fn one(
 /// Sets a global parameter.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(name): Path<String>,
     body: Body<NewParameter>,
 ) -> Answer<Stored> {
@@ -99,7 +91,7 @@ pub(crate) async fn put(
 /// Deletes a global parameter.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path(name): Path<String>,
 ) -> Answer<NoContent> {
     changes::apply(&state, Command::SetGlobalParameter { name, value: None }, by).await
@@ -125,7 +117,7 @@ pub(crate) async fn show_cluster_name(State(state): State<AppState>) -> Json<Nam
 /// Sets the cluster's name.
 pub(crate) async fn put_cluster_name(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     body: Body<Named>,
 ) -> Answer<NoContent> {
     let command = command(CLUSTER_NAME.to_owned(), &body.parse()?.name.into())?;

@@ -7,7 +7,7 @@ pub(crate) mod features;
 pub(crate) mod global;
 pub(crate) mod operator_policies;
 
-use crate::access::{BridgeOwner, Caller, Visible};
+use crate::access::{BridgeOwner, By, Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::changes::Stored;
 use crate::api::fields::{Body, FromFields};
@@ -21,6 +21,7 @@ use axum::extract::{Path, State};
 use axum::response::NoContent;
 use fairlead_bridge::definition::Component;
 use fairlead_bridge::service::{Listed, Start};
+use fairlead_engine::access::Action;
 use fairlead_engine::access::Holder;
 use fairlead_engine::administration::{self, PolicyReport, Thing};
 use fairlead_engine::events::Actor;
@@ -130,7 +131,7 @@ pub(crate) async fn one(
     let mut parameter = find(&state, &named)?;
     let key = (named.vhost.into(), named.name.into());
     if let Some(component) = bridge_component(&named.component)
-        && let Ok(BridgeOwner(by, reader)) = caller.as_bridge_owner()
+        && let Ok(BridgeOwner(by, reader)) = caller.as_bridge_owner(&state)
         && let Some(value) = state.options.bridges.definitions().read_back(component, &key, &reader, &by)
     {
         parameter.value = value;
@@ -146,10 +147,11 @@ pub(crate) async fn put(
     body: Body<NewParameter>,
 ) -> Answer<Stored> {
     if let Some(component) = bridge_component(&named.component) {
-        let (by, key) = (caller.as_bridge_owner()?, bridges::key_of(&state, (named.vhost, named.name))?);
+        let (by, key) =
+            (caller.as_bridge_owner(&state)?, bridges::key_of(&state, (named.vhost, named.name))?);
         return bridges::store(&state, (component, key), (body.parse()?.value, Start::IfNew), by).await;
     }
-    let by = caller.as_administrator()?;
+    let by = By(caller.permit(&state, Action::Administer)?);
     check_vhost(&state, &named.vhost)?;
     match named.component.as_str() {
         OPERATOR_POLICY => {
@@ -186,12 +188,11 @@ pub(crate) async fn delete(
     Path(named): Path<Named>,
 ) -> Answer<NoContent> {
     if let Some(component) = bridge_component(&named.component) {
-        let (by, key) =
-            (caller.as_policy_administrator()?.0, bridges::key_of(&state, (named.vhost, named.name))?);
+        let (by, key) = (caller.actor(), bridges::key_of(&state, (named.vhost, named.name))?);
         state.options.bridges.definitions().delete(component, &key, Some(&by)).await?;
         return Ok(NoContent);
     }
-    let by = caller.as_administrator()?;
+    let by = By(caller.permit(&state, Action::Administer)?);
     if find(&state, &named)?.component == Some(OPERATOR_POLICY) {
         return operator_policies::delete(state, by, Path((named.vhost, named.name))).await;
     }

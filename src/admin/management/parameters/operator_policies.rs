@@ -1,7 +1,7 @@
 //! `/api/operator-policies`: upper limits for queues. They override regular policies, so only administrators can set them.
 
 use crate::AppState;
-use crate::access::{Administrator, Visible};
+use crate::access::{By, Visible};
 use crate::answers::Answer;
 use crate::api::changes::Stored;
 use crate::api::fields::Body;
@@ -37,7 +37,7 @@ pub(crate) async fn one(
 /// Creates or replaces an operator policy, or previews that.
 pub(crate) async fn put_or_preview(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
     mode: Mode,
     body: Body<NewPolicy>,
@@ -51,7 +51,7 @@ pub(crate) async fn put_or_preview(
 /// Deletes an operator policy, or previews that.
 pub(crate) async fn delete_or_preview(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
@@ -61,7 +61,7 @@ pub(crate) async fn delete_or_preview(
 /// Creates or replaces an operator policy that is addressed as a parameter.
 pub(crate) async fn put(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
     body: Body<NewPolicy>,
 ) -> Answer<Stored> {
@@ -72,7 +72,7 @@ pub(crate) async fn put(
 /// Deletes an operator policy that is addressed as a parameter.
 pub(crate) async fn delete(
     State(state): State<AppState>,
-    Administrator(by): Administrator,
+    By(by): By,
     Path((vhost, name)): Path<(String, String)>,
 ) -> Answer<NoContent> {
     changes::apply(&state, Command::DeleteOperatorPolicy { vhost, name }, by).await

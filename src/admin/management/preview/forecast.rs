@@ -141,7 +141,7 @@ impl Forecast {
 
     /// Tries a single command, and adds its effects.
     pub(crate) fn try_out(&mut self, command: &Command) -> Result<Trial, Fault> {
-        let mut trial = self.state.administration.trial();
+        let mut trial = self.state.administration.trial(None);
         trial.try_out(command)?;
         self.observe(command, &trial);
         Ok(trial)

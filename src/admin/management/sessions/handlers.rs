@@ -1,8 +1,9 @@
 //! `/api/session`: logs in, logs out, and describes the caller.
 
 use super::secrets::{Secrets, set_cookie};
-use super::{Basis, Login, sign_on};
+use super::{Login, sign_on};
 use crate::AppState;
+use crate::access::Guard;
 use crate::access::rights::{EffectivePermission, Rights};
 use crate::access::{Caller, Client};
 use crate::answers::{Answer, Fault};
@@ -26,9 +27,9 @@ const LIFETIME: Duration = Duration::from_hours(8);
 pub(super) const MAX_LOGIN_BYTES: usize = 16 << 10;
 
 pub(crate) fn add(routes: &mut Routes) {
-    routes.get(&[PATH], show, "Show the caller's rights, with or without a login");
-    routes.post(&[PATH], log_in, "Start a session, and set its cookie");
-    routes.delete(&[PATH], log_out, "End the caller's session");
+    routes.get(Guard::Public, &[PATH], show, "Show the caller's rights, with or without a login");
+    routes.post(Guard::Public, &[PATH], log_in, "Start a session, and set its cookie");
+    routes.delete(Guard::Public, &[PATH], log_out, "End the caller's session");
     sign_on::add(routes);
 }
 
@@ -131,7 +132,8 @@ async fn show(
     let Some(Extension(caller)) = caller else {
         return Json(Session { sign_on, permissions: Some(Vec::new()), ..Session::default() });
     };
-    let identity = caller.identity().ok();
+    let identity = state.administration.identity(&caller.subject);
+    let identity = identity.as_ref();
     Json(Session {
         user: identity.map(|identity| Arc::clone(&identity.name)),
         tags: identity.map(|identity| Arc::clone(&identity.tags)).unwrap_or_default(),
@@ -153,20 +155,18 @@ async fn log_in(
 ) -> Answer<WithCookie<Json<NewSession>>> {
     let json = body.read(MAX_LOGIN_BYTES, 1).await?;
     let SessionLogin { username: user, password } = SessionLogin::read(&Fields::parse(&json)?)?;
-    let (grant, basis) = if let Some(account) = client.check_password(&state, &user, &password).await?.account
-    {
-        let grant = account.grant().ok_or(Fault::LoginRefused)?;
-        (Some((*grant).clone()), Basis::Account(account, grant))
-    } else {
-        let (users, name) = (Arc::clone(&state.administration), user.clone());
-        let stamp =
-            tokio::task::spawn_blocking(move || users.password_stamp(&name, password.as_bytes())).await;
-        (None, Basis::Password(stamp.map_err(|_| Fault::Ending)?.ok_or(Fault::LoginRefused)?))
-    };
+    let subject = client.check_password(&state, &user, &password).await?;
+    let (login, users) =
+        (subject.login().cloned().ok_or(Fault::LoginRefused)?, Arc::clone(&state.administration));
+    let grant =
+        login.account.as_ref().map(|account| account.grant().ok_or(Fault::LoginRefused)).transpose()?;
+    let (id, grant) = (login.id.unwrap_or_default(), grant.map(Arc::unwrap_or_clone));
+    let started = tokio::task::spawn_blocking(move || users.start_session(&login, password.as_bytes())).await;
+    let subject = started.map_err(|_| Fault::Ending)?.ok_or(Fault::LoginRefused)?;
     let secrets = Secrets::generate(&state.options.node)?;
     let (expires_at, tls) = (unix_milliseconds() + LIFETIME.as_secs() * 1000, client.transport.encrypted);
     tracing::info!(target: "audit", audit = "login", peer = %client.peer, user, tls, "HTTP session started");
-    state.sessions.issued().add(secrets.id(), Login::new(user, grant, expires_at), basis);
+    state.sessions.issued().add(secrets.id(), Login::new((user, id), grant, expires_at), subject);
     let cookie = set_cookie(&headers, tls, &secrets.cookie, LIFETIME);
     Ok(WithCookie(Some(cookie), Json(NewSession { secret: secrets.header, expires_at })))
 }
@@ -179,7 +179,7 @@ async fn log_out(
     // A cookie that does not belong to the header may be that of a newer login in another tab.
     let Some(secrets) = Secrets::read(&headers) else { return Ok(WithCookie(None, NoContent)) };
     if let Some(login) = super::find(&state, &secrets).await? {
-        let (user, _) = login.user();
+        let (user, ..) = login.user();
         state.sessions.end(&secrets.id());
         let missing = peers::ask_all::<()>(&state, &PeerRequest::EndSession(secrets.id())).await.missing;
         if secrets.issuer().is_some_and(|issuer| missing.contains(&issuer)) {

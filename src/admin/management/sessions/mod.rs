@@ -25,30 +25,22 @@ use crate::events::unix_milliseconds;
 use crate::peers::{self, PeerRequest};
 use axum::http::HeaderMap;
 use fairlead_cluster::NodeState;
-use fairlead_engine::access::PasswordStamp;
+use fairlead_engine::access::Subject;
 use fairlead_engine::administration::Administration;
-use fairlead_engine::auth::backend::{Account, Grant};
 use secrets::Secrets;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use store::{Issued, Remote};
-
-/// What a session ends with.
-enum Basis {
-    Password(PasswordStamp),
-    /// A login at a backend, for as long as it has this grant.
-    Account(Arc<dyn Account>, Arc<Grant>),
-}
 
 /// The sessions that this node knows.
 #[derive(Default)]
 pub(crate) struct Sessions {
-    issued: Mutex<Issued<Basis>>,
+    issued: Mutex<Issued<Subject>>,
     remote: Mutex<Remote>,
 }
 
 impl Sessions {
-    fn issued(&self) -> MutexGuard<'_, Issued<Basis>> {
+    fn issued(&self) -> MutexGuard<'_, Issued<Subject>> {
         self.issued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -58,10 +50,7 @@ impl Sessions {
 
     /// Returns a session that this node has issued, unless it has ended.
     pub(crate) fn find_issued(&self, id: &SessionId, users: &Administration) -> Option<Login> {
-        self.issued().find(id, unix_milliseconds(), |user, basis| match basis {
-            Basis::Password(stamp) => users.has_password(user, stamp),
-            Basis::Account(account, grant) => account.grant().as_ref() == Some(grant),
-        })
+        self.issued().find(id, unix_milliseconds(), |subject| users.is_valid(subject))
     }
 
     pub(crate) fn end(&self, id: &SessionId) {

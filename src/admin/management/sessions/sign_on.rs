@@ -3,6 +3,7 @@
 use super::handlers::MAX_LOGIN_BYTES;
 use crate::AppState;
 use crate::access::Client;
+use crate::access::Guard;
 use crate::answers::{Answer, Fault};
 use crate::api::fields::{Fields, FromFields, LargeBody};
 use crate::openapi::{Input, Operation, Routes};
@@ -114,8 +115,13 @@ impl Input for LargeBody<SignOnCode> {
 }
 
 pub(super) fn add(routes: &mut Routes) {
-    routes.post(&[BEGIN], begin, "Begin a single sign-on at the OpenID provider");
-    routes.post(&[FINISH], finish, "Exchange the OpenID provider's code or refresh token for a token");
+    routes.post(Guard::Public, &[BEGIN], begin, "Begin a single sign-on at the OpenID provider");
+    routes.post(
+        Guard::Public,
+        &[FINISH],
+        finish,
+        "Exchange the OpenID provider's code or refresh token for a token",
+    );
 }
 
 async fn ask<T: Send + 'static>(

@@ -1,9 +1,11 @@
 //! The sessions that this node has issued, and what it knows about those of other nodes. Time is an argument.
 
 use super::SessionId;
+use fairlead_engine::access::UserId;
 use fairlead_engine::auth::backend::Grant;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
+use std::num::NonZero;
 use std::time::{Duration, Instant};
 
 const MAX_SESSIONS: usize = 1024;
@@ -26,34 +28,38 @@ pub(crate) struct Login {
     /// The name and the grant of a backend's user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outside: Option<(String, Grant)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    id: Option<NonZero<UserId>>,
 }
 
 impl Login {
-    pub(super) fn new(user: String, grant: Option<Grant>, expires_at: u64) -> Login {
+    pub(super) fn new((user, id): (String, UserId), grant: Option<Grant>, expires_at: u64) -> Login {
+        let id = NonZero::new(id);
         match grant {
-            Some(grant) => Login { user: String::new(), expires_at, outside: Some((user, grant)) },
-            None => Login { user, expires_at, outside: None },
+            Some(grant) => Login { user: String::new(), expires_at, outside: Some((user, grant)), id },
+            None => Login { user, expires_at, outside: None, id },
         }
     }
 
-    /// The user's name, and the grant if a backend has checked the password.
-    pub(crate) fn user(&self) -> (&str, Option<&Grant>) {
-        self.outside.as_ref().map_or((&self.user, None), |(name, grant)| (name, Some(grant)))
+    /// The user's name and id, and the grant if a backend has checked the password.
+    pub(crate) fn user(&self) -> (&str, UserId, Option<&Grant>) {
+        let id = self.id.map_or(0, NonZero::get);
+        self.outside.as_ref().map_or((&self.user, id, None), |(name, grant)| (name, id, Some(grant)))
     }
 }
 
-/// The sessions of this node, oldest first, each with the stamp of its password.
-pub(super) struct Issued<Stamp>(Vec<(SessionId, Login, Stamp)>);
+/// The sessions of this node, oldest first, each with the login that has started it.
+pub(super) struct Issued<Origin>(Vec<(SessionId, Login, Origin)>);
 
-impl<Stamp> Default for Issued<Stamp> {
+impl<Origin> Default for Issued<Origin> {
     fn default() -> Self {
         Issued(Vec::new())
     }
 }
 
-impl<Stamp> Issued<Stamp> {
+impl<Origin> Issued<Origin> {
     /// At a limit, the oldest session ends. Refusing the new one would let abandoned sessions lock users out.
-    pub(super) fn add(&mut self, id: SessionId, login: Login, stamp: Stamp) {
+    pub(super) fn add(&mut self, id: SessionId, login: Login, origin: Origin) {
         let own: Vec<usize> =
             (0..self.0.len()).filter(|index| self.0[*index].1.user().0 == login.user().0).collect();
         if own.len() >= MAX_SESSIONS_PER_USER {
@@ -61,18 +67,18 @@ impl<Stamp> Issued<Stamp> {
         } else if self.0.len() >= MAX_SESSIONS {
             self.0.remove(0);
         }
-        self.0.push((id, login, stamp));
+        self.0.push((id, login, origin));
     }
 
-    /// Returns a valid session, and removes one that has expired or lost its password.
+    /// Returns a valid session, and removes one that has expired or lost its login.
     pub(super) fn find(
         &mut self,
         id: &SessionId,
         now: u64,
-        has_password: impl Fn(&str, &Stamp) -> bool,
+        is_valid: impl Fn(&Origin) -> bool,
     ) -> Option<Login> {
-        let (_, login, stamp) = self.0.iter().find(|(known, ..)| known == id)?;
-        if now < login.expires_at && has_password(login.user().0, stamp) {
+        let (_, login, origin) = self.0.iter().find(|(known, ..)| known == id)?;
+        if now < login.expires_at && is_valid(origin) {
             return Some(login.clone());
         }
         self.remove(id);
@@ -127,14 +133,14 @@ mod tests {
     }
 
     fn login(user: usize) -> Login {
-        Login { outside: None, user: user.to_string(), expires_at: 100 }
+        Login { outside: None, user: user.to_string(), expires_at: 100, id: None }
     }
 
     #[test]
     fn an_expired_session_stays_ended_if_the_clock_goes_back() {
         let mut issued = Issued::default();
         issued.add(id(1), login(1), ());
-        let found = [99, 100, 99].map(|now| issued.find(&id(1), now, |_, ()| true));
+        let found = [99, 100, 99].map(|now| issued.find(&id(1), now, |()| true));
         assert_eq!(found, [Some(login(1)), None, None]);
     }
 
@@ -142,7 +148,7 @@ mod tests {
     fn a_full_node_ends_its_oldest_session() {
         let mut issued = Issued::default();
         (0..=MAX_SESSIONS).for_each(|number| issued.add(id(number), login(number), ()));
-        let found = [0, 1, MAX_SESSIONS].map(|number| issued.find(&id(number), 0, |_, ()| true).is_some());
+        let found = [0, 1, MAX_SESSIONS].map(|number| issued.find(&id(number), 0, |()| true).is_some());
         assert_eq!(found, [false, true, true]);
     }
 

@@ -28,10 +28,10 @@ fn port_with_policymaker() -> Port {
 }
 
 #[test]
-fn tags_grant_rights_and_local_clients_keep_theirs() {
+fn tags_grant_rights_and_local_clients_only_read() {
     check(&Port::new(|_, _| {}), HERE, &[POLICYMAKER], [200, 403, 403, 403, 403]);
     let port = port_with_policymaker();
-    check(&port, HERE, &[], [200, 404, 401, 401, 401]);
+    check(&port, HERE, &[], [200, 401, 401, 401, 401]);
     check(&port, HERE, &[WATCHER], [200, 403, 403, 403, 403]);
     check(&port, HERE, &[POLICYMAKER], [200, 403, 403, 201, 403]);
     check(&port, HERE, &[APP], [403; 5]);
@@ -97,8 +97,8 @@ fn a_browser_on_the_machine_is_no_tool_of_other_sites() {
     // A page whose host name resolves to this machine.
     let rebound = [("host", "page.example:15672"), ("origin", "http://page.example:15672")];
     check(&port, HERE, &rebound, [401; 5]);
-    assert_eq!(port.ask(HERE, PURGE, &[local, ("sec-fetch-site", "same-origin")], "").status, 404);
-    assert_eq!(port.ask(HERE, PURGE, &[("host", "mq1:15672")], "").status, 404);
+    assert_eq!(port.ask(HERE, PURGE, &[local, GUEST, ("sec-fetch-site", "same-origin")], "").status, 404);
+    assert_eq!(port.ask(HERE, READ, &[("host", "mq1:15672")], "").status, 200);
     // A client behind a proxy may be anywhere.
     check(&port, HERE, &[local, ("x-forwarded-for", "192.0.2.7")], [401; 5]);
 }

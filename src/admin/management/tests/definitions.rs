@@ -103,6 +103,9 @@ fn a_fault_at_the_end_leaves_passwords_alone_and_a_dry_run_finds_it() {
     let port = Port::new(|_, _| {});
     let mut file = of_rabbitmq();
     file["users"][0]["name"] = json!("guest");
+    let refused = port.ask_as_guest("POST /api/definitions?dry_run=true", &file.to_string());
+    assert!(refused.reason().starts_with("users[0]: user 'guest': the number of other administrators"));
+    file["users"][0]["tags"] = json!(["administrator"]);
     for query in ["", "?dry_run=true"] {
         let refused = port.ask_as_guest(&format!("POST /api/definitions{query}"), &format!("\u{feff}{file}"));
         assert_eq!(refused.reason(), "topic_permissions[0]: there is no user 'shopper'");

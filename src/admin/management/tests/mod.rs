@@ -87,6 +87,7 @@ impl Port {
             mqtt_owner: None,
             sign_on: None,
             is_drop_in: false,
+            metrics_token_file: None,
             trust: watch::channel(Trust { loopback: true, anonymous_reads: false }).1,
         };
         change(&mut options, &mut authentication);

@@ -5,6 +5,7 @@ use crate::config::yaml::section::Section;
 use crate::config::yaml::values::{boolean, choice, duration, secret, text};
 use fairlead_backends::{Hidden, HttpSettings, LdapSettings, Method, Settings, Step, UserLookup};
 use fairlead_engine::auth::token::is_scope;
+use fairlead_engine::auth::variables::scope_of_user;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ pub(in crate::config) fn read(section: &Section) -> Settings {
         recheck,
         order: names.into_iter().filter_map(step).collect(),
         cache: section.required("cache", duration(shortest..=Duration::from_hours(24))),
+        outage_limit: section
+            .required("outage_limit", duration(Duration::ZERO..=Duration::from_hours(24 * 365))),
         timeout: section.required("timeout", duration(Duration::from_millis(100)..=Duration::from_secs(60))),
     }
 }
@@ -84,6 +87,9 @@ fn read_ldap(section: &Section, is_used: bool) -> Option<LdapSettings> {
     let urls = section.values("urls", text);
     check_use(section, "urls", !urls.is_empty(), is_used);
     let checked = |scope: String| match is_scope(&scope) {
+        true if scope_of_user(&scope, "").is_none() => Err(format!(
+            "the scope {scope:?}, expected a separator between {{username}} and *, so that it matches no other user's names"
+        )),
         true => Ok(scope),
         false => Err(format!("the scope {scope:?}, expected RIGHT:VHOST/NAME[/KEY] or tag:TAG")),
     };

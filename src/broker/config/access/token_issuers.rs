@@ -14,7 +14,7 @@ pub(in crate::config) fn read(item: &Section) -> Issuer {
     let audience = item.optional("audience", name).unwrap_or_else(|| "fairlead".to_owned());
     Issuer {
         issuer: item.required("issuer", name),
-        kind: item.optional("kind", choice(&KINDS)).unwrap_or_default(),
+        kind: read_kind(item),
         keys: read_keys(item),
         algorithms: match item.has("algorithms") {
             true => item.values("algorithms", choice(&ALGORITHMS)),
@@ -26,6 +26,21 @@ pub(in crate::config) fn read(item: &Section) -> Issuer {
         scope_prefix: item.optional("scope_prefix", text).unwrap_or_else(|| format!("{audience}.")),
         console: read_console(item),
         audience,
+    }
+}
+
+fn read_kind(item: &Section) -> Kind {
+    let is_internal = item.optional("permissions", choice(&[("scopes", false), ("internal", true)]));
+    match (item.optional("kind", choice(&KINDS)).unwrap_or_default(), is_internal) {
+        (Kind::OAuth2, Some(true)) => Kind::Name,
+        (Kind::Kubernetes, Some(false)) => {
+            item.fault(
+                "permissions",
+                "scopes, expected internal, because service account tokens have no scopes",
+            );
+            Kind::Kubernetes
+        }
+        (kind, _) => kind,
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 
 pub(super) fn translate(draft: &mut Draft) {
     draft.preset("authentication.plain_without_tls", true);
+    draft.preset("bridges.outlive_logins", true);
     draft.preset("management.trust_loopback", false);
     draft.map("loopback_users", "authentication.guest_from_anywhere", "none", |it| {
         (it == "none").then_some(true)

@@ -102,7 +102,7 @@ fn an_unknown_key_is_named_with_its_line_and_the_nearest_known_one() {
     check(
         "metrics:\n  zzz: 1\n",
         &[
-            "broker.yaml:2:3: metrics.zzz: unknown key, expected one of per_object, queues_in_detail, rabbitmq_listener",
+            "broker.yaml:2:3: metrics.zzz: unknown key, expected one of per_object, queues_in_detail, rabbitmq_listener, token_file",
         ],
     );
 }

@@ -14,6 +14,7 @@ use crate::service::{Settings, SharedSettings};
 use fairlead_amqp_1_0::bridging::CAPABILITY;
 use fairlead_client::{self as client, LoggedIn, Login, amqp_0_10 as client_0_10, amqp_1_0 as client_1_0};
 use fairlead_engine::Broker;
+use fairlead_engine::access::Owner;
 use fairlead_kernel::{Origin, hops};
 use fairlead_tls::{PemFile, Stream};
 use std::io::Read;
@@ -30,10 +31,12 @@ const FRAME_MAX: u32 = 1 << 20;
 const MAX_PASSWORD_BYTES: u64 = 64 << 10;
 
 /// What the owner of a bridge may do at the moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Grant {
     /// The owner's name. It is empty for a bridge from a file.
     pub(crate) user: Arc<str>,
+    /// The owner whose rights local ends have.
+    pub(crate) owner: Owner,
     /// Whether the owner's permissions apply to local ends.
     pub(crate) is_restricted: bool,
     /// Whether an empty `bridges.allowed_hosts` allows every host.
@@ -127,7 +130,7 @@ impl Connector for Dialer {
 
 impl Dialer {
     fn local(&self, vhost: &str, role: Role) -> Result<Box<dyn End>, Failure> {
-        let user = LocalUser { name: Arc::clone(&self.grant.user), is_restricted: self.grant.is_restricted };
+        let user = LocalUser { name: Arc::clone(&self.grant.user), subject: self.grant.owner.subject() };
         let max_size = if role == Role::Parking { u64::MAX } else { self.settings.load().message_size };
         Ok(Box::new(LocalEnd::open(&self.broker, &self.job.identity, vhost, &user, max_size)?))
     }

@@ -6,7 +6,7 @@ use crate::route::{Arguments, PRIORITY};
 use fairlead_amqp_0_9_1::translate::{
     Declared, declared_binding, declared_exchange, declared_queue, exchange_type_of,
 };
-use fairlead_engine::access::Principal;
+use fairlead_engine::access::{Action, Subject};
 use fairlead_engine::auth::needs::Right;
 use fairlead_engine::events::Actor;
 use fairlead_engine::{BridgeBuffers, Broker, Connection, RouteFilter, explain};
@@ -29,12 +29,20 @@ const BATCH: usize = 256;
 const SMALL: usize = 4096;
 
 /// On whose behalf a local end works.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct LocalUser {
     /// The user's name in the audit log and for limits. It is empty for the broker itself.
     pub name: Arc<str>,
-    /// Whether the user's permissions apply.
-    pub is_restricted: bool,
+    /// Whose rights apply.
+    pub subject: Subject,
+}
+
+impl LocalUser {
+    /// The broker itself.
+    #[must_use]
+    pub fn broker() -> LocalUser {
+        LocalUser { name: Arc::default(), subject: Subject::Broker }
+    }
 }
 
 /// A connection to this broker.
@@ -99,10 +107,11 @@ impl LocalEnd {
     ) -> Result<LocalEnd, Failure> {
         let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
         let actor = Actor { peer: nowhere, local: nowhere, user: Arc::clone(&user.name) };
-        let principal = user.is_restricted.then(|| Principal::named(&user.name));
         let incarnation = broker.bridging().incarnation();
-        let mut connection =
-            broker.administration().connect_for(&actor, principal, vhost).map_err(|it| failure(&it))?;
+        let mut connection = broker
+            .administration()
+            .connect_for(&actor, user.subject.clone(), vhost)
+            .map_err(|it| failure(&it))?;
         connection.report_duplicates();
         // Opening a session has no reply.
         drop(connection.execute(SESSION, engine::Request::OpenSession, broker.clock().now()));
@@ -120,7 +129,7 @@ impl LocalEnd {
             incarnation,
             queues: LocalQueues::new(&peer),
             peer,
-            is_restricted: user.is_restricted,
+            is_restricted: broker.administration().authorize(&user.subject, Action::Administer).is_err(),
             max_message_size,
             request: None,
             described: None,

@@ -2,7 +2,7 @@
 
 use super::Settings;
 use super::definitions::{Definitions, native_route};
-use super::owner::Owner;
+use super::owner::{self, Owner};
 use super::store::{self, Control, Record};
 use crate::definition::federation::{self, Federated, Upstream};
 use crate::definition::qpid::{Link, LinkRoute};
@@ -184,7 +184,7 @@ impl Builder<'_> {
             paused: control.paused,
             link: None,
             record: None,
-            grant: owner.grant(self.broker, &key.0),
+            grant: owner::grant(owner, self.broker, self.settings, &key.0),
             control,
             is_shared: false,
             keeps_buffer: false,
@@ -233,7 +233,10 @@ impl Builder<'_> {
                         _ => native_route(
                             &value,
                             &key.0,
-                            (&record.owner, &record.owner.grant(self.broker, &key.0)?),
+                            (
+                                &record.owner,
+                                &owner::grant(&record.owner, self.broker, self.settings, &key.0)?,
+                            ),
                             self.settings,
                         ),
                     });

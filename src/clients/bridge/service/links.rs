@@ -106,7 +106,7 @@ async fn log_in(bridges: &Bridges, key: Key) -> Result<(), String> {
     let route = LinkRoute { src: "test".to_owned(), src_is_queue: true, ..LinkRoute::default() }
         .route(&key.0, &link)?;
     let (grant, identity) = (
-        record.owner.grant(broker, &key.0)?,
+        super::owner::grant(&record.owner, broker, &bridges.settings.load(), &key.0)?,
         bridges.identity().ok_or("the node has not joined its cluster")?,
     );
     let job = Arc::new(Job { key, identity, route: Arc::new(route), skipped: RouteFilter::default() });

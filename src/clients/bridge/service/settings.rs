@@ -21,6 +21,8 @@ pub struct Settings {
     pub files: Option<PathBuf>,
     /// The key for stored passwords.
     pub key: Option<VaultKey>,
+    /// Whether administrators of tokens and backends may own bridges.
+    pub outlive_logins: bool,
     /// Whether the bridges of the definitions file start without being resumed.
     pub start_imported: bool,
     /// The remotes of the configuration file.

@@ -4,9 +4,8 @@
 //! routes are cached, so a cached route has no per-message cost. A consumer is checked when it starts and after
 //! each permission change.
 
-use super::{EVERYTHING, NOTHING, check};
-use crate::access::AccessControl;
-use crate::model::{ADMINISTRATOR, Principal};
+use super::decision::check;
+use super::{AccessControl, Action, EVERYTHING, NOTHING, Purpose, Subject};
 use crate::runtime::NEVER;
 use crate::topology::VirtualHost;
 use fairlead_auth::needs::{Need, Right};
@@ -19,12 +18,7 @@ use std::sync::Arc;
 /// What a connection may do.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorization {
-    /// `None` before the login, for the broker itself, and if authentication is disabled.
-    principal: Option<Principal>,
-    /// Whether the client was admitted because authentication was disabled.
-    is_unauthenticated: bool,
-    /// The generation of the stored user at the last renewal. It reveals a deletion that no renewal has seen.
-    user_generation: Option<u64>,
+    subject: Subject,
     rights: Arc<Rights>,
     /// Whether the user may publish with the `user-id` of another user.
     impersonates: bool,
@@ -38,13 +32,12 @@ pub(crate) struct Authorization {
     alias: Option<Arc<(String, String)>>,
 }
 
-impl Default for Authorization {
-    fn default() -> Authorization {
+impl Authorization {
+    /// That of a client which has not logged in.
+    pub(crate) fn of_nobody() -> Authorization {
         Authorization {
-            principal: None,
-            is_unauthenticated: false,
-            user_generation: None,
-            rights: Arc::clone(&EVERYTHING),
+            subject: Subject::Nobody,
+            rights: Arc::clone(&NOTHING),
             impersonates: false,
             version: 0,
             expires: NEVER,
@@ -52,28 +45,27 @@ impl Default for Authorization {
             alias: None,
         }
     }
-}
 
-impl Authorization {
-    pub(crate) fn principal(&self) -> Option<&Principal> {
-        self.principal.as_ref()
+    pub(crate) fn of_broker() -> Authorization {
+        Authorization {
+            subject: Subject::Broker,
+            rights: Arc::clone(&EVERYTHING),
+            ..Authorization::of_nobody()
+        }
     }
 
-    /// Sets the user. The rights follow at the next [`Authorization::renew`].
-    pub(crate) fn set_principal(&mut self, principal: Option<Principal>) {
-        (self.principal, self.user_generation, self.is_unauthenticated) = (principal, None, false);
+    pub(crate) fn subject(&self) -> &Subject {
+        &self.subject
     }
 
-    /// Admits a client without a user, for as long as authentication is disabled.
-    pub(crate) fn set_unauthenticated(&mut self) {
-        (self.principal, self.user_generation, self.is_unauthenticated) = (None, None, true);
+    /// Sets the subject. Its rights follow at the next [`Authorization::renew`].
+    pub(crate) fn set_subject(&mut self, subject: Subject) {
+        self.subject = subject;
     }
 
     /// Takes over the login of another connection, even after a revocation.
     pub(crate) fn take_login_of(&mut self, other: &Authorization) {
-        self.principal.clone_from(&other.principal);
-        self.is_unauthenticated = other.is_unauthenticated;
-        (self.user_generation, self.is_revoked) = (other.user_generation, false);
+        (self.subject, self.is_revoked) = (other.subject.clone(), false);
     }
 
     #[inline]
@@ -85,20 +77,28 @@ impl Authorization {
         self.rights.allow_any_key(need)
     }
 
-    /// Whether the user is an administrator, or is not restricted by any permission.
-    pub(crate) fn allows_operations(&self, access: &AccessControl) -> bool {
-        self.principal.as_ref().map_or(self.allows_everything(), |principal| {
-            access.has_tag(principal, ADMINISTRATOR)
-                || (self.allows_everything() && access.is_unrestricted(&principal.name) == Some(true))
-        })
+    /// Checks that the subject may do `what`, which concerns the whole broker.
+    pub(crate) fn permit_operation(&self, access: &AccessControl, what: &str) -> Result<(), Refusal> {
+        access
+            .authorize(&self.subject, Action::Operate(&self.rights))
+            .map_err(|denial| denial.into_refusal(what))
     }
 
     pub(crate) fn impersonates(&self) -> bool {
         self.impersonates
     }
 
-    pub(crate) fn check(&self, host: Option<&VirtualHost>, needs: &[Need<'_>]) -> Result<(), Refusal> {
-        needs.iter().try_for_each(|need| check(&self.rights, host, &[self.with_alias(*need)]))
+    pub(crate) fn permit(
+        &self,
+        access: &AccessControl,
+        vhost: &str,
+        needs: &[Need<'_>],
+        purpose: Purpose,
+    ) -> Result<(), Refusal> {
+        needs.iter().try_for_each(|need| {
+            let action = Action::Use(vhost, &self.rights, &[self.with_alias(*need)], purpose);
+            access.authorize(&self.subject, action).map_err(|denial| denial.into_refusal(need.name))
+        })
     }
 
     /// See [`Rights::are_undecided`].
@@ -141,8 +141,9 @@ impl Authorization {
         access: &AccessControl,
         host: &VirtualHost,
     ) -> Result<Arc<Rights>, Refusal> {
-        let Some(principal) = &self.principal else { return Ok(Arc::clone(&EVERYTHING)) };
-        access.rights(principal, host.name()).ok_or_else(|| Refusal::ForbiddenHost(host.name().to_string()))
+        access
+            .rights(&self.subject, host.name())
+            .ok_or_else(|| Refusal::ForbiddenHost(host.name().to_string()))
     }
 
     /// Marks the rights as up to date, so that a change during [`Authorization::renew`] is noticed later.
@@ -162,28 +163,11 @@ impl Authorization {
         consumed: impl Iterator<Item = &'q str>,
         now: Time,
     ) -> Result<bool, String> {
-        if self.is_unauthenticated && !access.runtime.settings().authentication.disabled {
-            return Err("authentication is now required".to_owned());
-        }
-        let token = self.principal.as_ref().and_then(|principal| principal.token.as_ref());
-        self.expires = token.map_or(NEVER, |token| token.expires);
-        if now >= self.expires {
-            return Err("the token has expired".to_owned());
-        }
-        if token.is_some_and(|token| !access.logins.tokens().is_some_and(|it| it.trusts(token))) {
-            return Err("the token's issuer is no longer trusted".to_owned());
-        }
-        let account = self.principal.as_ref().and_then(|it| it.account.as_ref());
-        if account.is_some_and(|account| account.grant().is_none()) {
-            return Err("the login backend no longer accepts the login".to_owned());
-        }
-        let stored = self.principal.as_ref().filter(|it| it.has_internal_permissions());
-        let generation = stored.and_then(|it| access.metadata.load().user_generation(&it.name));
-        if std::mem::replace(&mut self.user_generation, generation).is_some_and(|it| generation > Some(it)) {
-            return Err("the user was deleted and created again".to_owned());
-        }
-        self.impersonates =
-            self.principal.as_ref().is_some_and(|principal| access.has_tag(principal, "impersonator"));
+        access.check_validity(&self.subject, now)?;
+        let login = self.subject.login();
+        self.expires = login.and_then(|it| it.token.as_ref()).map_or(NEVER, |token| token.expires);
+        self.impersonates = access.authorize(&self.subject, Action::Impersonate).is_ok();
+        let account = login.and_then(|it| it.account.as_ref());
         // The virtual host and the consumers stay permitted, and the next publish asks the backend again.
         if account.is_some_and(|account| self.rights.last_for(account)) {
             return Ok(true);
@@ -201,14 +185,9 @@ impl Authorization {
         Ok(true)
     }
 
-    /// Takes the current rights of the user in `host`, or no rights without a virtual host.
-    pub(crate) fn act_as(
-        &mut self,
-        principal: Option<Principal>,
-        access: &AccessControl,
-        host: Option<&VirtualHost>,
-    ) {
-        self.set_principal(principal);
+    /// Takes a subject with its current rights in `host`.
+    pub(crate) fn act_as(&mut self, subject: Subject, access: &AccessControl, host: Option<&VirtualHost>) {
+        self.subject = subject;
         self.rights =
             host.and_then(|host| self.rights_in(access, host).ok()).unwrap_or_else(|| Arc::clone(&NOTHING));
     }
@@ -219,22 +198,24 @@ impl Authorization {
 
     /// Removes all rights permanently.
     pub(crate) fn revoke(&mut self) {
-        (self.rights, self.is_revoked, self.expires) = (Arc::clone(&NOTHING), true, NEVER);
+        (self.subject, self.rights) = (Subject::Nobody, Arc::clone(&NOTHING));
+        (self.impersonates, self.is_revoked, self.expires) = (false, true, NEVER);
     }
 }
 
-/// Checks that a change of rights withdraws no binding of a queue that stores subscriptions. Its client chooses topics
-/// and never sees the queue, so topic permissions are what restricts that client.
+/// Checks that a change of rights withdraws no binding of an exclusive queue, or of one that stores subscriptions. Such a
+/// queue only serves its client's choice of topics, so topic permissions are what restricts that client.
 fn check_subscriptions(
     (before, after): (&Rights, &Rights),
     host: &VirtualHost,
     queue: &str,
 ) -> Result<(), Refusal> {
     let topology = host.topology();
+    let is_own = topology.queue(queue).map(|it| it.settings()).is_some_and(|settings| {
+        settings.exclusive.is_some() || settings.reservation == Some(Reservation::Subscription)
+    });
     // A backend would get one request for each subscription of each client.
-    if after.are_asked()
-        || topology.queue(queue).is_none_or(|it| it.settings().reservation != Some(Reservation::Subscription))
-    {
+    if after.are_asked() || !is_own {
         return Ok(());
     }
     topology

@@ -1,6 +1,7 @@
 //! Reports the patterns that apply to a user, and which of them decides a request. Nothing here is audited as a refusal.
 
-use super::{AccessControl, Principal, check, with_variables};
+use super::decision::check;
+use super::{AccessControl, Login, with_variables};
 use fairlead_auth::backend::Permissions;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
@@ -22,8 +23,8 @@ pub enum Decision {
 }
 
 impl AccessControl {
-    pub(crate) fn patterns(&self, principal: &Principal, vhost: &Arc<str>) -> Option<[String; 3]> {
-        if let Some(account) = &principal.account {
+    pub(crate) fn patterns(&self, login: &Login, vhost: &Arc<str>) -> Option<[String; 3]> {
+        if let Some(account) = &login.account {
             match &account.grant()?.permissions {
                 Permissions::Scopes(scopes) => return patterns_of_scopes(scopes, vhost),
                 // The backend decides each name, so any of them may be allowed.
@@ -33,17 +34,21 @@ impl AccessControl {
                 Permissions::Internal => {}
             }
         }
-        match principal.scopes() {
+        match login.scopes() {
             Some(scopes) => patterns_of_scopes(scopes, vhost),
-            None => self.rights_text(&principal.name, vhost).map(|(patterns, _)| patterns),
+            None => {
+                self.metadata.directory(|users| users.rights_text(login, vhost)).map(|(patterns, _)| patterns)
+            }
         }
     }
 
     pub(crate) fn explain(&self, user: &str, vhost: &Arc<str>, need: Need<'_>) -> Decision {
-        let principal = Principal::named(user);
-        let Some(text) = self.rights_text(&principal.name, vhost) else { return Decision::NoPermissions };
+        let login = self.logins.login_of(user);
+        let Some(text) = self.metadata.directory(|users| users.rights_text(&login, vhost)) else {
+            return Decision::NoPermissions;
+        };
         let (rights, host) =
-            (self.compile(with_variables(text.clone(), &principal, vhost)), self.hosts.host(vhost));
+            (self.compile(with_variables(text.clone(), &login, vhost)), self.hosts.host(vhost));
         let allowed = check(&rights, host.as_deref(), &[need]).is_ok();
         let ([configure, write, read], topics) = text;
         let topic = topics.into_iter().find(|topic| topic.exchange == need.name);
@@ -58,8 +63,8 @@ impl AccessControl {
             Some(keys) if key_counts && rights.allows(&Need { key: None, ..need }) => {
                 Decision::ByKey(allowed, keys)
             }
-            _ if self.has_explicit_rights(&principal, vhost) => Decision::ByName(allowed, names),
-            _ => Decision::Unrestricted,
+            _ if self.has_only_implicit_rights(&login, vhost) => Decision::Unrestricted,
+            _ => Decision::ByName(allowed, names),
         }
     }
 }

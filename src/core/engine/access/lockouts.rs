@@ -1,6 +1,6 @@
 //! Finds users that cannot connect because their permissions were probably forgotten, and names the remedy.
 
-use super::{AccessControl, Principal};
+use super::{AccessControl, Login};
 use fairlead_kernel::{Refusal, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,14 +14,14 @@ impl AccessControl {
     /// has no permissions at all.
     pub(crate) fn record_refused_connection(
         &self,
-        principal: Option<&Principal>,
+        login: Option<&Login>,
         refusal: Refusal,
         now: Time,
     ) -> Refusal {
-        let stored = principal.filter(|principal| principal.has_internal_permissions());
-        let (Refusal::ForbiddenHost(vhost), Some(principal)) = (&refusal, stored) else { return refusal };
-        self.refused_users.lock().insert(Arc::clone(&principal.name), now.after(REPORTED_FOR));
-        if self.locked_out_users().contains(&principal.name) {
+        let stored = login.filter(|login| login.has_internal_permissions());
+        let (Refusal::ForbiddenHost(vhost), Some(login)) = (&refusal, stored) else { return refusal };
+        self.refused_users.lock().insert(Arc::clone(&login.name), now.after(REPORTED_FOR));
+        if self.locked_out_users().contains(&login.name) {
             Refusal::NoPermissions(vhost.clone())
         } else {
             refusal
@@ -40,7 +40,8 @@ impl AccessControl {
         let without_key = settings.authentication.users.keys().filter(|user| !configured.contains_key(*user));
         users.extend(without_key.map(|user| user.as_str().into()));
         users.retain(|user| {
-            self.is_unrestricted(user) == Some(false) && configured.get(&**user).is_none_or(Vec::is_empty)
+            self.metadata.directory(|users| users.member(user).is_some_and(|it| !it.is_unrestricted))
+                && configured.get(&**user).is_none_or(Vec::is_empty)
         });
         if !users.is_empty() {
             // The configuration takes precedence over stored permissions.

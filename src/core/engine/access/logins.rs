@@ -7,7 +7,7 @@
 
 use crate::metadata::Metadata;
 use crate::model::{
-    ADMINISTRATOR, AdministeredChange, AdministeredState, Basis, Identity, PreviousPassword, Principal, User,
+    ADMINISTRATOR, AdministeredChange, AdministeredState, Basis, Login, PreviousPassword, User,
 };
 use crate::runtime::{LogLimit, Runtime, run_blocking};
 use fairlead_auth::backend::{Account, BackendStatus, Grant, LoginOrigin, LoginStep, Permissions};
@@ -78,7 +78,7 @@ impl Logins {
         (name, secret): (&str, &[u8]),
         transport: &Transport,
         now: Time,
-    ) -> Option<Result<Principal, LoginFault>> {
+    ) -> Option<Result<Login, LoginFault>> {
         if mechanism == Mechanism::External {
             let user = transport.certificate_user.as_deref().ok_or(LoginFault::NoCertificate);
             return Some(
@@ -90,7 +90,7 @@ impl Logins {
             Some(Ok(name)) if authentication.anonymous_needs_guest && !authentication.disabled => {
                 Some(self.known_user(&name, transport))
             }
-            Some(let_in) => Some(let_in.map(|name| Principal::named(&name))),
+            Some(let_in) => Some(let_in.map(|name| self.login_of(&name))),
             None => self.check_token(secret, transport, now),
         }
     }
@@ -101,28 +101,37 @@ impl Logins {
         secret: &[u8],
         transport: &Transport,
         now: Time,
-    ) -> Option<Result<Principal, LoginFault>> {
+    ) -> Option<Result<Login, LoginFault>> {
         let verified = self.tokens.get()?.verify(secret, now)?;
         Some(verified.map_err(LoginFault::Token).and_then(|token| {
             self.runtime.settings().authentication.check_transport(transport)?;
             if token.scopes.is_none() {
                 self.known_user(&token.user, transport)?;
             }
-            let named = Principal::named(&token.user);
-            Ok(Principal { token: Some(Arc::new(token)), ..named })
+            let named = self.login_of(&token.user);
+            Ok(Login { token: Some(Arc::new(token)), ..named })
         }))
     }
 
     /// Whether the configuration file or an administrator has made this user.
     pub(crate) fn has_user(&self, name: &str) -> bool {
-        self.runtime.settings().authentication.users.contains_key(name)
-            || self.administered_user(name).is_some()
+        self.metadata.directory(|users| users.has_user(name))
+    }
+
+    /// A login of whoever has this name now. It must precede the check of a password, or it could be that of a later user.
+    pub(crate) fn login_of(&self, name: &str) -> Login {
+        Login::new(name, self.metadata.directory(|users| Some(users.member(name)?.id)))
+    }
+
+    /// Whether tokens or backends admit users.
+    pub(crate) fn has_outside_users(&self) -> bool {
+        self.has_backends() || self.tokens().is_some_and(|tokens| tokens.has_issuers())
     }
 
     /// The user whose name a certificate, a token or a session has proved.
-    pub(crate) fn known_user(&self, name: &str, transport: &Transport) -> Result<Principal, LoginFault> {
+    pub(crate) fn known_user(&self, name: &str, transport: &Transport) -> Result<Login, LoginFault> {
         self.runtime.settings().authentication.check_origin(name, transport.loopback)?;
-        if self.has_user(name) { Ok(Principal::named(name)) } else { Err(LoginFault::UnknownUser) }
+        if self.has_user(name) { Ok(self.login_of(name)) } else { Err(LoginFault::UnknownUser) }
     }
 
     fn steps(&self) -> &[LoginStep] {
@@ -161,7 +170,7 @@ impl Logins {
         password: &[u8],
         origin: &LoginOrigin<'_>,
         transport: &Transport,
-    ) -> Result<Principal, LoginFault> {
+    ) -> Result<Login, LoginFault> {
         let settings = self.runtime.settings();
         settings.authentication.check_transport(transport)?;
         settings.authentication.check_origin(name, transport.loopback)?;
@@ -174,7 +183,7 @@ impl Logins {
                 }
             };
             match checked {
-                Ok(principal) => return Ok(principal),
+                Ok(login) => return Ok(login),
                 // An outage of one step must not hide a wrong guess at another.
                 Err(LoginFault::BackendUnavailable(..)) if reason != LoginFault::UnknownUser => {}
                 Err(LoginFault::UnknownUser) => {}
@@ -184,16 +193,18 @@ impl Logins {
         Err(reason)
     }
 
-    fn admit(&self, name: &str, account: Arc<dyn Account>) -> Result<Principal, LoginFault> {
+    fn admit(&self, name: &str, account: Arc<dyn Account>) -> Result<Login, LoginFault> {
         let grant =
             account.grant().filter(|grant| grant.permissions != Permissions::Internal || self.has_user(name));
-        grant
-            .map(|_| Principal { account: Some(account), ..Principal::named(name) })
-            .ok_or(LoginFault::UnknownUser)
+        let mut login = grant.map(|_| self.login_of(name)).ok_or(LoginFault::UnknownUser)?;
+        if account.ignores_spelling() {
+            login.holder = self.metadata.directory(|users| users.holder_of_any_spelling(name));
+        }
+        Ok(Login { account: Some(account), ..login })
     }
 
     /// The user of an HTTP session that was started at a backend.
-    pub(crate) fn resume(&self, name: &str, grant: &Grant, from: IpAddr) -> Result<Principal, LoginFault> {
+    pub(crate) fn resume(&self, name: &str, grant: &Grant, from: IpAddr) -> Result<Login, LoginFault> {
         let resume = |step: &LoginStep| {
             if let LoginStep::Backend(it) = step { it.resume(name, grant, from) } else { None }
         };
@@ -205,10 +216,10 @@ impl Logins {
         name: &str,
         password: &[u8],
         transport: &Transport,
-    ) -> Result<Principal, LoginFault> {
+    ) -> Result<Login, LoginFault> {
         let settings = self.runtime.settings();
         let authentication = &settings.authentication;
-        let mut has_taken_time = false;
+        let (login, mut has_taken_time) = (self.login_of(name), false);
         let checked = match authentication.check_secret_over(name, password, transport) {
             Err(LoginFault::UnknownUser) => match self.administered_user(name) {
                 Some(user) => {
@@ -227,7 +238,7 @@ impl Logins {
             }
             _ => {}
         }
-        checked.map(|()| Principal::named(name))
+        checked.map(|()| login)
     }
 
     fn keys_of_unknown_user(&self, name: &str, password: &[u8]) -> Keys {
@@ -317,7 +328,7 @@ impl Logins {
 
     /// Whether SCRAM would refuse some valid credentials: tokens, those of a backend, or a password that is only a hash.
     pub(crate) fn needs_plain(&self) -> bool {
-        if self.has_backends() || self.tokens().is_some_and(|tokens| tokens.has_issuers()) {
+        if self.has_outside_users() {
             return true;
         }
         let (version, mut cached) = (self.metadata.version(), self.lacks_scram.lock());
@@ -352,19 +363,6 @@ impl Logins {
         verifiers.map_or_else(|| self.login_keys.salt_of(name), |verifiers| verifiers.salt.clone())
     }
 
-    /// The tags of a user who has logged in.
-    pub(crate) fn identity(&self, name: &str) -> Identity {
-        let settings = self.runtime.settings();
-        let authentication = &settings.authentication;
-        let tags = match authentication.users.get(name) {
-            Some(user) => user.tags.clone().into(),
-            None => {
-                self.administered_user(name).map(|user| Arc::clone(&user.tags)).unwrap_or_else(|| [].into())
-            }
-        };
-        Identity { name: name.into(), tags }
-    }
-
     pub(crate) fn new(runtime: &Arc<Runtime>, metadata: &Arc<Metadata>) -> Logins {
         let seed = metadata.load().basis.map_or_else(|| runtime.clock().seed(), |basis| basis.seed);
         Logins {
@@ -390,15 +388,16 @@ impl Logins {
         self.tokens.get_or_init(|| verifier);
     }
 
-    /// A user's name with the tags of now.
-    pub(crate) fn identity_of(&self, principal: &Principal) -> Identity {
-        let account = principal.account.as_ref().filter(|_| !principal.has_internal_permissions());
-        let granted =
-            account.map(|account| account.grant().map(|grant| grant.tags.clone()).unwrap_or_default());
-        match granted.or_else(|| principal.token.as_ref()?.tags()) {
-            Some(tags) => Identity { name: Arc::clone(&principal.name), tags: tags.into() },
-            None => self.identity(&principal.name),
+    /// The current tags of a login. A user that was deleted has none.
+    pub(crate) fn tags_of(&self, login: &Login) -> Vec<String> {
+        if login.has_internal_permissions() {
+            self.metadata.directory(|users| users.member_of(login).map(|member| member.tags.to_vec()))
+        } else if let Some(account) = &login.account {
+            account.grant().map(|grant| grant.tags.clone())
+        } else {
+            login.token.as_ref().and_then(|token| token.tags())
         }
+        .unwrap_or_default()
     }
 
     pub(crate) fn refusals(&self) -> &LogLimit {

@@ -1,5 +1,5 @@
 //! Enforces the limits of a user and a virtual host on one connection. A batch of publishes is counted as a
-//! whole, so it may exceed a limit.
+//! whole, so the driver keeps batches small under a rate limit.
 
 use crate::access::AccessControl;
 use crate::metadata::Metadata;
@@ -106,6 +106,12 @@ impl Quota {
         self.accounts.as_ref().map(|[_, host]| host.bytes).filter(|limit| *limit != NO_LIMIT)
     }
 
+    /// The lower of the user's and the virtual host's `max-publish-rate`, if there is one.
+    #[inline]
+    pub(crate) fn rate_limit(&self) -> Option<u64> {
+        self.accounts.as_ref().map(|[user, host]| user.rate.min(host.rate)).filter(|rate| *rate != NO_LIMIT)
+    }
+
     /// Counts publishes, and pauses the connection if they exceed a rate limit.
     #[inline]
     pub(crate) fn count_publishes(&mut self, runtime: &Runtime, messages: u64, now: Time) {
@@ -124,8 +130,8 @@ impl Quota {
             .filter(|until| *until > now)
     }
 
-    pub(crate) fn is_paused(&self) -> bool {
-        self.paused_until.is_some()
+    pub(crate) fn paused_until(&self) -> Option<Time> {
+        self.paused_until
     }
 
     fn set_pause(&mut self, runtime: &Runtime, until: Option<Time>) {

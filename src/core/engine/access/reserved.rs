@@ -12,15 +12,6 @@ use fairlead_kernel::topology::Topology;
 /// The argument that protects the queue of a migrated session until its client connects and reserves it.
 const AWAITS_CLIENT: &str = "x-mqtt-reserved";
 
-/// Why a user needs a permission.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Purpose {
-    /// To change an object or its messages.
-    Change,
-    /// Only to look at them.
-    Inspect,
-}
-
 /// An exchange is reserved even before it exists, because a queue could already name it for its dead letters.
 pub(crate) fn is_reserved(topology: &Topology, need: &Need<'_>) -> bool {
     if need.resource == Resource::Queue {

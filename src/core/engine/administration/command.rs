@@ -43,6 +43,11 @@ pub enum Command {
         /// The user's name.
         name: String,
     },
+    /// Delete what is stored under a name that the configuration has taken over or given up.
+    RetireUser {
+        /// The user's name.
+        name: String,
+    },
     /// Set a user's permissions in a virtual host.
     PutPermission(Permission),
     /// Delete a user's permissions in a virtual host.
@@ -211,6 +216,7 @@ impl Command {
             | Command::DeleteVirtualHost { .. }
             | Command::PutUser { .. }
             | Command::DeleteUser { .. }
+            | Command::RetireUser { .. }
             | Command::DeletePermission { .. }
             | Command::DeleteTopicPermission { .. }
             | Command::SetLimit { .. }

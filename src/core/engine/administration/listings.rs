@@ -72,7 +72,7 @@ pub(super) fn virtual_hosts(services: &Services) -> Vec<VirtualHostReport> {
 pub(super) fn users(services: &Services) -> Vec<UserReport> {
     let settings = services.settings();
     let of_file = &settings.authentication.users;
-    let is_unrestricted = |name: &str| services.access().is_unrestricted(name) == Some(true);
+    let is_unrestricted = |name: &str| services.metadata().directory(|users| users.is_unrestricted(name));
     let declared = of_file.iter().map(|(name, user)| {
         let password_hash = match user.secret {
             Secret::Hash(hash) => Some(hash),

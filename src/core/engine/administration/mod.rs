@@ -9,7 +9,7 @@
 //!   requests
 //! - `reload`: the declarations of the configuration file
 //! - `check`, `fault`: validation and errors
-//! - `http_access`: support for HTTP sessions and permission checks
+//! - `http_access`: logins, sessions and permission checks
 //! - `listings`: what exists
 
 use crate::store::await_with_recorded_position;
@@ -41,22 +41,18 @@ pub use trial::Trial;
 use crate::administration::decide::View;
 use crate::administration::decide::users::{Credentials, has_secret};
 use crate::administration::topology_request::TopologyRequest;
-use crate::model::{DeclaredAccess, Holder, Limit, Principal, Settings};
-use crate::runtime::counters::Counter;
+use crate::model::{DeclaredAccess, Holder, Limit, SOCKET_USER, Settings, Subject};
+use crate::model::{Directory, Owner};
 use crate::runtime::events::Actor;
 use crate::services::Services;
 use crate::session::{Connection, Sessions};
 use crate::store::PendingWrite;
 use crate::topology::MAX_NAMES;
 use fairlead_arguments::compatibility::Place;
-use fairlead_auth::backend::LoginOrigin;
-use fairlead_auth::needs::Need;
-use fairlead_auth::{LoginFault, Secret};
+use fairlead_auth::Secret;
 use fairlead_kernel::Refusal;
-use fairlead_kernel::session::Transport;
 use fairlead_kernel::topology::PolicyKind;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// The outcome of a command.
@@ -108,7 +104,11 @@ impl Administration {
         let decide = |command: &Command| {
             let (settings, state, hosts) =
                 (services.settings(), services.metadata().load(), services.hosts().load());
-            View { settings: &settings, state: &state, hosts: &**hosts }.decide(command, credentials.as_ref())
+            // A node of cluster format 16 would drop the id.
+            let new_user = if services.runtime().has_format_17() { services.clock().now().0 } else { 0 };
+            let keeps_administrator = keeps_administrator(by);
+            View { settings: &settings, state: &state, hosts: &**hosts, new_user, keeps_administrator }
+                .decide(command, credentials.as_ref())
         };
         let outcome = self.log.commit(command, &decide, by).await?;
         for (vhost, name, text) in warnings.iter().filter(|_| outcome != Outcome::Unchanged) {
@@ -117,75 +117,15 @@ impl Administration {
         Ok(outcome)
     }
 
-    /// Check a name and a password, by the rules of the SASL mechanism PLAIN without TLS. This applies even
-    /// where AMQP's clients may log in without a password. `loopback` says that the client is on this
-    /// machine. The first check takes milliseconds, and other tasks go on meanwhile.
-    ///
-    /// # Errors
-    /// Why the user may not log in. That is for the log, and not for the client.
-    pub fn log_in(&self, name: &str, password: &[u8], loopback: bool) -> Result<Identity, LoginFault> {
-        self.log_in_over(name, password, (Ipv4Addr::LOCALHOST.into(), &Transport::plain(loopback)))
-            .map(|(identity, _)| identity)
-    }
-
-    /// Check a password or a token that came with or without TLS.
-    ///
-    /// # Errors
-    /// Why the user may not log in. That is for the log, and not for the client.
-    pub fn log_in_over(
-        &self,
-        name: &str,
-        secret: &[u8],
-        (from, transport): (IpAddr, &Transport),
-    ) -> Result<(Identity, Principal), LoginFault> {
-        let by_token = self.services().logins().check_token(secret, transport, self.services().clock().now());
-        let checked = by_token.unwrap_or_else(|| {
-            let origin = LoginOrigin { from, client_id: None, vhost: None, is_http: true };
-            self.services().logins().check_password(name, secret, &origin, transport)
-        });
-        let principal = checked.inspect_err(|_| self.services().counters().add(Counter::LoginsRefused, 1))?;
-        Ok((self.services().logins().identity_of(&principal), principal))
-    }
-
-    /// Whether a user may use a virtual host at all.
-    pub fn may_use(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
-        self.services().access().rights(principal, vhost).is_some()
-    }
-
-    /// Whether a user has these permissions in a virtual host. Unlike [`Administration::permit`], this audits nothing.
-    #[must_use]
-    pub fn allows(&self, principal: &Principal, vhost: &str, needs: &[Need<'_>]) -> bool {
-        self.services().access().allows(principal, vhost, needs)
-    }
-
-    /// Check that a user may use a virtual host, and has these permissions in it.
-    ///
-    /// # Errors
-    /// One is missing. The audit trail has a line about it.
-    pub fn permit(
-        &self,
-        principal: &Principal,
-        by: &Actor,
-        vhost: &str,
-        needs: (&[Need<'_>], crate::access::Purpose),
-    ) -> Result<(), Refusal> {
-        self.services().access().permit_in(principal, by, vhost, needs)
-    }
-
-    /// Begin to try commands without an effect.
-    pub fn trial(&self) -> Trial {
-        Trial::of(self.services())
+    /// Begin to try commands without an effect, for the client `by` or for the broker itself.
+    pub fn trial(&self, by: Option<&Actor>) -> Trial {
+        Trial::of(self.services(), keeps_administrator(by))
     }
 
     /// Whether a command declares a queue on a node that the cluster does not have.
     #[must_use]
     pub fn names_unknown_node(&self, command: &Command) -> bool {
         matches!(command, Command::DeclareQueue { settings, .. } if self.log.names_unknown_node(settings))
-    }
-
-    /// Whether a permission entry or a token's scope names this virtual host for the user.
-    pub fn has_explicit_permission(&self, principal: &Principal, vhost: &Arc<str>) -> bool {
-        self.services().access().has_explicit_rights(principal, vhost)
     }
 
     /// Whether this is the password or the hash that the user has. The check takes milliseconds.
@@ -275,10 +215,18 @@ impl Administration {
         listings::virtual_hosts(self.services())
     }
 
-    /// The stored users that a user of the configuration file hides. [`Command::DeleteUser`] deletes such a one.
-    pub fn hidden_users(&self) -> Vec<String> {
-        let is_stored = |name: &&String| self.services().logins().administered_user(name).is_some();
-        self.services().settings().authentication.users.keys().filter(is_stored).cloned().collect()
+    /// The names that [`Command::RetireUser`] is due for. `owners` are those of the bridges.
+    pub fn retired_users(&self, owners: &[Owner]) -> Vec<String> {
+        let (settings, state) = (self.services().settings(), self.services().metadata().load());
+        let names = Directory { settings: &settings, state: &state }.retired_names(owners);
+        names.into_iter().map(ToString::to_string).collect()
+    }
+
+    /// The current user of this name, as the owner of a bridge.
+    pub fn owner_named(&self, name: &str) -> Option<Owner> {
+        let (settings, state) = (self.services().settings(), self.services().metadata().load());
+        let id = Directory { settings: &settings, state: &state }.member(name)?.id;
+        Some(Owner::user(name.into(), id))
     }
 
     /// All users, by name.
@@ -311,26 +259,24 @@ impl Administration {
             .collect()
     }
 
-    /// Open a connection that no list shows, for one request. It has the user's limits, and the rights of
-    /// `principal`
-    /// or else all.
+    /// Open a connection that no list shows, for one request. It has the rights and the limits of `subject`.
     ///
     /// # Errors
     /// `NoVirtualHost`, `ShuttingDown`.
-    pub fn connect_for(
-        &self,
-        by: &Actor,
-        principal: Option<Principal>,
-        vhost: &str,
-    ) -> Result<Connection, Refusal> {
+    pub fn connect_for(&self, by: &Actor, subject: Subject, vhost: &str) -> Result<Connection, Refusal> {
         if self.services().connections().is_draining() {
             return Err(Refusal::ShuttingDown);
         }
         self.log.check_available()?;
         let host =
             self.services().hosts().host(vhost).ok_or_else(|| Refusal::NoVirtualHost(vhost.to_owned()))?;
-        Ok(self.sessions.connect_unlisted(by, principal, host))
+        Ok(self.sessions.connect_unlisted(by, subject, host))
     }
+}
+
+/// Whether a client must not remove the last administrator. A client of the socket can always create another one.
+fn keeps_administrator(by: Option<&Actor>) -> bool {
+    by.is_some_and(|by| *by.user != *SOCKET_USER)
 }
 
 /// The warnings about a user or a policy: virtual host, name and text.

@@ -7,6 +7,7 @@ use super::Outcome;
 use crate::administration::apply::PolicyChange;
 use crate::administration::command::Command;
 use crate::administration::decide::View;
+use crate::administration::decide::users::Credentials;
 use crate::administration::fault::Fault;
 use crate::administration::topology_request::TopologyRequest;
 use crate::model::{AdministeredChange, AdministeredState, Settings};
@@ -24,10 +25,11 @@ pub struct Trial {
     state: AdministeredState,
     hosts: BTreeMap<Arc<str>, Arc<Topology>>,
     next_queue: QueueId,
+    keeps_administrator: bool,
 }
 
 impl Trial {
-    pub(super) fn of(services: &Services) -> Trial {
+    pub(super) fn of(services: &Services, keeps_administrator: bool) -> Trial {
         let hosts = services.hosts().load();
         Trial {
             settings: Arc::clone(&services.settings()),
@@ -37,6 +39,7 @@ impl Trial {
                 .map(|(name, host)| (Arc::clone(name), Arc::clone(&host.topology())))
                 .collect(),
             next_queue: services.queues().registry().next_id(),
+            keeps_administrator,
         }
     }
 
@@ -63,8 +66,10 @@ impl Trial {
         if let Some(request) = TopologyRequest::of(command) {
             return self.try_request(&request);
         }
-        let (outcome, changes) = View { settings: &self.settings, state: &self.state, hosts: &self.hosts }
-            .decide(command, None)?;
+        let Trial { settings, state, hosts, keeps_administrator, .. } = &*self;
+        let (outcome, changes) =
+            View { settings, state, hosts, new_user: 0, keeps_administrator: *keeps_administrator }
+                .decide(command, Credentials::for_trial(command).as_ref())?;
         changes.iter().for_each(|change| self.apply(change));
         Ok(outcome)
     }

@@ -1,7 +1,6 @@
 //! What bridges need to know about the broker beside their connections.
 
 use super::Broker;
-use crate::model::Identity;
 use crate::queue::QueueCell;
 use crate::session::RouteFilter;
 use fairlead_kernel::queue::Volume;
@@ -68,12 +67,6 @@ impl Bridging<'_> {
     #[must_use]
     pub fn metadata_version(&self) -> u64 {
         self.0.services.metadata().version()
-    }
-
-    /// The current tags of a user. A user who does not exist has none.
-    #[must_use]
-    pub fn user(&self, name: &str) -> Identity {
-        self.0.services.logins().identity(name)
     }
 
     /// The exchanges, queues, bindings and policies of a virtual host.

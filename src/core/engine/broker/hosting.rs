@@ -1,10 +1,12 @@
 //! What a protocol's background task needs to keep state for that protocol's clients.
 
 use super::Broker;
+use crate::access::{Action, Login, Purpose, UserId};
 use crate::connections::client_ids::Takeovers;
 use crate::session::{Connection, Role};
 use crate::topology::VirtualHost;
-use fairlead_kernel::session::Event;
+use fairlead_auth::needs::Right;
+use fairlead_kernel::session::{ClientId, Event};
 use fairlead_kernel::{ConnectionId, QueueId};
 use std::sync::Arc;
 
@@ -35,6 +37,28 @@ impl Hosting<'_> {
             (Some(entry), _) => entry.outbox.send_and_wake(event),
             (None, _) => {}
         }
+    }
+
+    /// The user of the broker whose permissions apply to a connection of this node.
+    #[must_use]
+    pub fn user_of(&self, connection: ConnectionId) -> Option<(Arc<str>, UserId)> {
+        self.0.services.connections().get(connection)?.member.get().cloned()
+    }
+
+    /// Whether a user's client with this id would now be allowed to publish with this exchange and key.
+    #[must_use]
+    pub fn may_publish(
+        &self,
+        (user, id, client): (&str, UserId, &str),
+        vhost: &Arc<str>,
+        (exchange, key): (&str, &str),
+    ) -> bool {
+        let (access, client) = (self.0.services.access(), Some(Arc::new(ClientId { name: client.into() })));
+        let (subject, needs) =
+            (Login { client, ..Login::new(user, Some(id)) }.into(), [Right::Write.topic(exchange, key)]);
+        access.rights(&subject, vhost).is_some_and(|rights| {
+            access.authorize(&subject, Action::Use(vhost, &rights, &needs, Purpose::OwnProtocol)).is_ok()
+        })
     }
 
     /// How many connections of this node were replaced since the last call, by virtual host and client id.

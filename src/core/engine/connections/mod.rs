@@ -15,6 +15,7 @@ pub(crate) use client_ids::IdClaim;
 pub use holdings::LargestHolder;
 pub(crate) use names::ScopedName;
 
+use crate::model::UserId;
 use crate::queue::QueueCell;
 use crate::runtime::MemoryAccount;
 use crate::runtime::outbox::Outbox;
@@ -66,6 +67,10 @@ pub struct Entry {
     messages_out: AtomicU64,
     /// The SASL mechanism of the client's login.
     pub(crate) mechanism: OnceLock<&'static str>,
+    /// The user of the broker whose permissions apply, unless a token or a backend decides.
+    pub(crate) member: OnceLock<(Arc<str>, UserId)>,
+    /// Until when the connection is shown as slowed down by a rate limit, in nanoseconds.
+    pub(crate) limited_until: AtomicU64,
     /// The virtual host that the connection has opened.
     pub(crate) vhost: OnceLock<Arc<VirtualHost>>,
     /// Whether the connection has changed since its last description.
@@ -246,6 +251,8 @@ impl OpenConnections {
             messages_in: AtomicU64::new(0),
             messages_out: AtomicU64::new(0),
             mechanism: OnceLock::new(),
+            member: OnceLock::new(),
+            limited_until: AtomicU64::new(0),
             vhost: OnceLock::new(),
             changed: AtomicBool::new(false),
         })

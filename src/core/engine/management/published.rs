@@ -287,6 +287,7 @@ impl Reports {
         let report = |(entry, it): (Arc<Entry>, Arc<Description>)| {
             let (bytes_in, bytes_out) = entry.bytes();
             let (messages_in, messages_out) = entry.messages();
+            let is_limited = self.services.clock().now().0 < entry.limited_until.load(Ordering::Relaxed);
             ConnectionReport {
                 id: entry.id,
                 name: entry.name(),
@@ -297,7 +298,7 @@ impl Reports {
                 encrypted: entry.transport.encrypted,
                 mechanism: entry.mechanism.get().copied().unwrap_or_default().into(),
                 protocol: it.protocol.into(),
-                state: it.state.into(),
+                state: if it.state == "running" && is_limited { "limited" } else { it.state }.into(),
                 connected_at: milliseconds(entry.connected_at),
                 frame_max: it.frame_max,
                 heartbeat: it.heartbeat,

@@ -1,7 +1,5 @@
 //! Users' identities, permissions and limits.
 
-use fairlead_auth::backend::{Account, Permissions};
-use fairlead_auth::token::Token;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,45 +85,6 @@ pub struct DeclaredAccess {
     pub topics: Vec<TopicPermission>,
     /// Limits of users and virtual hosts.
     pub limits: BTreeMap<(Holder, Limit), u64>,
-}
-
-/// A user who has logged in, with the token or the backend that vouches for the login.
-#[derive(Clone, Debug)]
-pub struct Principal {
-    /// The user's name.
-    pub name: Arc<str>,
-    /// The token of the login.
-    pub token: Option<Arc<Token>>,
-    /// The login at a backend.
-    pub account: Option<Arc<dyn Account>>,
-    /// The id of the user's client, if its protocol has one.
-    pub client: Option<Arc<fairlead_kernel::session::ClientId>>,
-}
-
-impl Principal {
-    /// A user of the broker.
-    #[must_use]
-    pub fn named(name: &str) -> Principal {
-        Principal { name: name.into(), token: None, account: None, client: None }
-    }
-
-    /// Whether a token or a backend has proved the name. A user of the broker with that name may be another person.
-    #[must_use]
-    pub fn is_from_outside(&self) -> bool {
-        self.token.is_some() || self.account.is_some()
-    }
-
-    /// Whether the broker's user of this name has the tags and permissions.
-    pub(crate) fn has_internal_permissions(&self) -> bool {
-        let is_internal = |account: &Arc<dyn Account>| {
-            account.grant().is_some_and(|it| it.permissions == Permissions::Internal)
-        };
-        self.scopes().is_none() && self.account.as_ref().is_none_or(is_internal)
-    }
-
-    pub(crate) fn scopes(&self) -> Option<&[String]> {
-        self.token.as_ref()?.scopes.as_deref()
-    }
 }
 
 /// A user who has logged in.

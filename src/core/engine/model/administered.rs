@@ -7,6 +7,7 @@
 
 use crate::model::access::{ADMINISTRATOR, Holder, Limit, NO_LIMIT, TopicPermission};
 use crate::model::settings::Settings;
+use crate::model::subject::UserId;
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash};
 use fairlead_kernel::QueueId;
@@ -88,8 +89,7 @@ pub(crate) struct User {
     pub(crate) hash: Option<PasswordHash>,
     /// Data for SCRAM. Users who were created with a hash have none before their first login.
     pub(crate) verifiers: Option<Arc<Verifiers>>,
-    /// Whether this is the built-in guest with its default password, or a user whom a file's user has replaced. See
-    /// [`User::exists`].
+    /// Whether this is the built-in guest with its default password, or a [mark](User::is_mark).
     pub(crate) built_in: bool,
     /// Whether the user may do only what permissions allow. That is false for the built-in guest, and in
     /// records that [`old_users`](crate::lifecycle::old_users) has yet to convert.
@@ -98,17 +98,31 @@ pub(crate) struct User {
     /// The password before the last change, if it was to remain valid for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<PreviousPassword>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) id: UserId,
+}
+
+fn is_zero(id: &UserId) -> bool {
+    *id == 0
 }
 
 impl User {
-    /// A replaced user has no password, and never exists again.
     pub(crate) fn exists(&self, settings: &Settings) -> bool {
-        !self.built_in || (settings.authentication.built_in_guest && self.verifiers.is_some())
+        !self.built_in || (settings.authentication.built_in_guest && !self.is_mark())
     }
 
-    /// Whether this is the built-in guest as it was created, or only the mark of a replaced user.
+    /// Whether this is no user, and only holds the id for a configured user of its name.
+    pub(crate) fn is_mark(&self) -> bool {
+        self.built_in && self.verifiers.is_none()
+    }
+
+    pub(crate) fn has_password(&self) -> bool {
+        self.hash.is_some() || self.verifiers.is_some()
+    }
+
+    /// Whether this is the built-in guest as it was created, or only a mark.
     pub(crate) fn is_default(&self) -> bool {
-        self.built_in && (self.verifiers.is_none() || *self.tags == [ADMINISTRATOR])
+        self.is_mark() || (self.built_in && *self.tags == [ADMINISTRATOR])
     }
 
     /// The previous password, if it is still valid.
@@ -151,10 +165,6 @@ pub(crate) struct AdministeredState {
     operator_policies: RedBlackTreeMapSync<HostAndName, Arc<PolicyDefinition>>,
     pub(crate) global_parameters: RedBlackTreeMapSync<Arc<str>, Arc<str>>,
     pub(crate) annotations: RedBlackTreeMapSync<AnnotationKey, Arc<str>>,
-    /// The users that were deleted since this state was built from its records. It is not stored.
-    deleted_users: u64,
-    /// The value of `deleted_users` when each user was created, unless that was 0.
-    user_generations: RedBlackTreeMapSync<Arc<str>, u64>,
 }
 
 impl AdministeredState {
@@ -170,9 +180,6 @@ impl AdministeredState {
                 if user.built_in {
                     self.basis = Some(Basis { guest_made: true, ..self.basis.unwrap_or_default() });
                 }
-                if self.deleted_users > 0 && !self.users.contains_key(name) {
-                    self.user_generations.insert_mut(Arc::clone(name), self.deleted_users);
-                }
                 // A record can lack the field.
                 let was_restricted = self.users.get(name).is_some_and(|before| before.restricted);
                 self.users.insert_mut(Arc::clone(name), Arc::clone(user));
@@ -182,8 +189,6 @@ impl AdministeredState {
             }
             AdministeredChange::NoUser(name) => {
                 self.users.remove_mut(name);
-                self.user_generations.remove_mut(name);
-                self.deleted_users += 1;
                 remove_where(&mut self.permissions, |(_, user)| user == name);
                 remove_where(&mut self.topics, |(_, user)| user == name);
                 remove_where(
@@ -316,24 +321,6 @@ impl AdministeredState {
     /// The user with this name. The built-in guest does not exist if the configuration file defines users.
     pub(crate) fn user(&self, settings: &Settings, name: &str) -> Option<&Arc<User>> {
         self.users.get(name).filter(|user| user.exists(settings))
-    }
-
-    /// Whether a user may do everything where no permission is set. `None` if there is no such user.
-    pub(crate) fn is_unrestricted(&self, settings: &Settings, name: &str) -> Option<bool> {
-        let authentication = &settings.authentication;
-        if let Some(user) = authentication.users.get(name) {
-            let is_privileged = name == GUEST || user.tags.iter().any(|tag| tag == ADMINISTRATOR);
-            return Some(is_privileged && !settings.access.permissions.contains_key(name));
-        }
-        let is_anonymous = name == GUEST && authentication.anonymous && !authentication.anonymous_needs_guest;
-        self.user(settings, name)
-            .map(|user| name == GUEST && !user.restricted)
-            .or(is_anonymous.then_some(true))
-    }
-
-    /// A number that rises if a user is deleted and created again. `None` if there is no such user.
-    pub(crate) fn user_generation(&self, name: &str) -> Option<u64> {
-        self.users.contains_key(name).then(|| self.user_generations.get(name).copied().unwrap_or(0))
     }
 
     /// The value of a limit, or [`NO_LIMIT`]. The configuration file takes precedence.

@@ -1,8 +1,8 @@
 //! The identity of a connection's user, and the permission checks and audit lines that depend on it.
 
-use crate::access::{Authorization, Quota, reserved};
+use crate::access::{Action, Authorization, Owner, Purpose, Quota, reserved};
 use crate::connections::{Endpoints, Entry, IdClaim, ScopedName};
-use crate::model::{ADMINISTRATOR, Identity, explain};
+use crate::model::explain;
 use crate::queue::QueueCell;
 use crate::queue::QueueRegistry;
 use crate::runtime::audit;
@@ -35,6 +35,8 @@ pub struct Caller {
     pub(super) entry: Arc<Entry>,
     pub(super) role: Role,
     pub(super) user: Option<Arc<str>>,
+    /// The user whose limits apply.
+    pub(super) holder: Option<Arc<str>>,
     pub(super) host: Option<Arc<VirtualHost>>,
     pub(super) authorization: Authorization,
     /// See [`Connection::filter_routes`](crate::Connection::filter_routes).
@@ -49,13 +51,14 @@ pub struct Caller {
 
 impl Caller {
     pub(super) fn new(services: &Arc<Services>, entry: Arc<Entry>, role: Role) -> Caller {
-        let (services, authorization) = (Arc::clone(services), Authorization::default());
+        let (services, authorization) = (Arc::clone(services), Authorization::of_nobody());
         Caller {
             services,
             id: entry.id,
             entry,
             role,
             user: None,
+            holder: None,
             host: None,
             authorization,
             route_filter: None,
@@ -78,7 +81,8 @@ impl Caller {
             .connections()
             .unlisted(Endpoints { peer, local, loopback: true }, services.clock().now());
         let user = role.actor().filter(|_| role.is_forwarded()).map(|actor| Arc::clone(&actor.user));
-        Caller { id: id.unwrap_or(entry.id), user, host, ..Caller::new(services, entry, role) }
+        let authorization = Authorization::of_broker();
+        Caller { id: id.unwrap_or(entry.id), user, host, authorization, ..Caller::new(services, entry, role) }
     }
 
     #[inline]
@@ -164,11 +168,20 @@ impl Caller {
         if self.role.has_login() { Some(self.own_actor()) } else { self.role.actor().cloned() }
     }
 
-    /// The name and tags of the user, and whether the login is from outside. `None` if authentication is disabled.
-    #[must_use]
-    pub fn identity(&self) -> Option<(Identity, bool)> {
-        let principal = self.authorization.principal()?;
-        Some((self.services.logins().identity_of(principal), principal.is_from_outside()))
+    /// The owner of the bridges that this client creates.
+    ///
+    /// # Errors
+    /// The client is not an administrator. The refusal names `what` it has tried, and is written to the audit log.
+    pub fn as_administrator(&self, what: &str) -> Result<Owner, Refusal> {
+        let subject = self.authorization.subject();
+        let owner = self.services.access().authorize(subject, Action::Administer);
+        let owner = owner.and_then(|()| subject.owner().ok_or(crate::access::Denial::Login));
+        owner.map_err(|denial| self.refused(denial.into_refusal(what)))
+    }
+
+    /// Whether this node must have a lease to know that the client still has its access.
+    pub(crate) fn needs_lease(&self) -> bool {
+        self.services.access().needs_lease(self.authorization.subject())
     }
 
     /// Whether the client has all rights in its virtual host.
@@ -194,22 +207,27 @@ impl Caller {
     /// # Errors
     /// The permission is missing. The refusal is written to the audit log.
     pub fn permit_browsing(&self, queue: &str) -> Result<(), Refusal> {
-        let checked = self.authorization.check(self.host.as_deref(), &[Right::Read.queue(queue)]);
-        checked.map_err(|refusal| self.refused(refusal))
+        self.check_for(Purpose::Inspect, &[Right::Read.queue(queue)]).map_err(|refusal| self.refused(refusal))
     }
 
-    fn check(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
-        if !self.authorization.allows_everything() {
-            self.authorization.check(self.host.as_deref(), needs)?;
-        }
-        self.check_reserved(needs)
+    pub(super) fn check(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        self.check_for(Purpose::Change, needs)
     }
 
-    pub(super) fn check_reserved(&self, needs: &[Need<'_>]) -> Result<(), Refusal> {
-        match self.authorization.principal().filter(|_| self.client.is_none() && !needs.is_empty()) {
-            Some(principal) => self.services.access().check_reserved(principal, self.host.as_deref(), needs),
-            None => Ok(()),
+    /// Checks a publish to a queue by name. It needs no permission for that queue, but the queue may be reserved.
+    pub(super) fn check_reserved(&self, queue: &str) -> Result<(), Refusal> {
+        let is_reserved = |host: &Arc<VirtualHost>| reserved::is_reserved_queue(&host.topology(), queue);
+        if self.client.is_some() || !self.host.as_ref().is_some_and(is_reserved) {
+            return Ok(());
         }
+        let allowed = self.services.access().authorize(self.authorization.subject(), Action::Administer);
+        allowed.map_err(|_| reserved::refusal(&Right::Write.queue(queue)))
+    }
+
+    fn check_for(&self, purpose: Purpose, needs: &[Need<'_>]) -> Result<(), Refusal> {
+        let purpose = if self.client.is_some() { Purpose::OwnProtocol } else { purpose };
+        let vhost = self.host.as_ref().map_or("", |host| host.name());
+        self.authorization.permit(self.services.access(), vhost, needs, purpose)
     }
 
     /// Checks that the user may run an operation on the whole broker.
@@ -218,11 +236,9 @@ impl Caller {
     /// The user is restricted by permissions and is not an administrator. The refusal is written to the audit
     /// log.
     pub fn permit_operation(&self, what: &str) -> Result<(), Refusal> {
-        if self.authorization.allows_operations(self.services.access()) {
-            return Ok(());
-        }
-        Err(self
-            .refused(Refusal::Forbidden(format!("{what}, which requires the user tag '{ADMINISTRATOR}',"))))
+        self.authorization
+            .permit_operation(self.services.access(), what)
+            .map_err(|refusal| self.refused(refusal))
     }
 
     /// Checks that the user may take a queue's messages without consuming them.
@@ -233,7 +249,7 @@ impl Caller {
         self.permit(&[Right::Read.queue(queue)])?;
         match self.queue(queue) {
             Err(locked @ Refusal::Locked(_))
-                if !self.authorization.allows_operations(self.services.access()) =>
+                if self.authorization.permit_operation(self.services.access(), queue).is_err() =>
             {
                 Err(self.refused(locked))
             }
@@ -248,7 +264,7 @@ impl Caller {
     pub fn permit_any_key(&self, exchange: &str) -> Result<(), Refusal> {
         let need = Right::Write.exchange(exchange);
         if self.authorization.allows_any_key(&need) {
-            return self.check_reserved(&[need]).map_err(|refusal| self.refused(refusal));
+            return self.permit(&[need]);
         }
         Err(self
             .refused(Refusal::Forbidden(format!("{need}, which this operation needs for all routing keys,"))))

@@ -1,7 +1,7 @@
 //! The interface through which a protocol adapter uses the engine. `requests` executes its requests.
 
 use super::output;
-use crate::access::Quota;
+use crate::access::{Quota, Subject};
 use crate::connections::{ConsumerDescription, Description, Entry, Transactions};
 use crate::model::explain;
 use crate::runtime::counters::Counter;
@@ -15,7 +15,7 @@ use crate::session::consume::leaving::leave_queues;
 use crate::session::consume::subscriptions::Subscriptions;
 use crate::session::declarations::Declared;
 use crate::session::dispatcher::Dispatcher;
-use crate::session::login::Login;
+use crate::session::login::ScramLogin;
 use crate::session::memory::arriving::Arriving;
 use crate::session::memory::permits::Permits;
 use crate::session::publish::Publisher;
@@ -25,8 +25,9 @@ use crate::session::requests::Answer;
 use crate::session::role::Role;
 use crate::session::table::SessionTable;
 use crate::topology::VirtualHost;
+use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::session::{
-    CloseReason, Delivery, Event, Outcome, Properties, Publish, Reply, SessionEnd, Unsettled,
+    CloseReason, Delivery, Event, Outcome, Properties, Publish, Reply, Request, SessionEnd, Unsettled,
 };
 use fairlead_kernel::topology::Topology;
 use fairlead_kernel::{ConnectionId, Refusal, SessionId, Time};
@@ -34,6 +35,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 use std::task::{Context, Poll, ready};
+
+/// The milliseconds for which a connection is still shown as limited after a pause, so that its state does not flicker.
+const LIMITED_FOR: u64 = 1000;
 
 /// A connection with its sessions, its consumers and its pending output.
 ///
@@ -48,7 +52,7 @@ pub struct Connection {
     pub(super) dispatcher: Arc<dyn Dispatcher>,
     pub(super) quota: Quota,
     /// The state of a SCRAM login that is in progress.
-    pub(super) login: Option<Box<Login>>,
+    pub(super) login: Option<Box<ScramLogin>>,
     pub(super) sessions: SessionTable,
     pub(super) permits: Permits,
     pub(super) declared: Declared,
@@ -94,12 +98,13 @@ impl Connection {
     /// broker does not count, list or close it, so its owner must end it.
     #[must_use]
     pub fn session_handle(&self, now: Time) -> Connection {
-        let Caller { services, entry, user, host, authorization, .. } = &self.caller;
+        let Caller { services, entry, user, holder, host, authorization, .. } = &self.caller;
         let entry = services.connections().unlisted(entry.endpoints, now);
-        let (user, host, authorization) = (user.clone(), host.clone(), authorization.clone());
+        let (user, holder, host, authorization) =
+            (user.clone(), holder.clone(), host.clone(), authorization.clone());
         let dispatcher = self.dispatcher.for_outbox(&entry.outbox);
         let mut handle = Connection::new(
-            Caller { user, host, authorization, ..Caller::new(services, entry, Role::Unlisted) },
+            Caller { user, holder, host, authorization, ..Caller::new(services, entry, Role::Unlisted) },
             dispatcher,
         );
         handle.quota = self.quota.share_with(handle.id());
@@ -201,7 +206,24 @@ impl Connection {
     /// Whether the connection must not be read because it has exceeded a rate limit.
     #[must_use]
     pub fn is_paused(&self) -> bool {
-        self.quota.is_paused()
+        self.quota.paused_until().is_some()
+    }
+
+    /// The messages per second that the user and the virtual host may publish, if that is limited.
+    #[inline]
+    #[must_use]
+    pub fn rate_limit(&self) -> Option<u64> {
+        self.quota.rate_limit()
+    }
+
+    /// Pauses the connection if a rate limit is exceeded, and returns whether it is. The publishes may have been those of
+    /// its session handles.
+    #[cold]
+    pub fn pause_if_over_rate(&mut self, now: Time) -> bool {
+        self.quota.count_publishes(self.caller.services.runtime(), 0, now);
+        let Some(until) = self.quota.paused_until().filter(|until| now < *until) else { return false };
+        self.caller.entry.limited_until.store(until.after_milliseconds(LIMITED_FOR).0, Ordering::Relaxed);
+        true
     }
 
     /// Whether [`Connection::poll_caught_up`] may have to wait for the disk or for another node.
@@ -341,6 +363,17 @@ impl Connection {
         }
     }
 
+    /// Checks a request that has waited, because its permission may have been withdrawn meanwhile.
+    pub(crate) fn permit_again(
+        &mut self,
+        session: SessionId,
+        request: &Request,
+        now: Time,
+    ) -> Result<(), Refusal> {
+        self.check_access(now);
+        self.caller.permit_request(session, request)
+    }
+
     /// Gives a session handle the login of the connection that resumes it, which may have another token.
     pub fn resume_on(&mut self, connection: &Connection, now: Time) {
         self.caller.authorization.take_login_of(&connection.caller.authorization);
@@ -364,13 +397,9 @@ impl Connection {
     /// rights, or none if the client is unknown, and events name that client.
     pub fn act_for(&mut self, connection: ConnectionId) {
         let Caller { services, role, host, authorization, .. } = &mut self.caller;
-        let (actor, principal) =
+        let (actor, subject) =
             services.queues().internal().get().and_then(|queue| queue.sender(connection)).unzip();
-        authorization.act_as(
-            principal.flatten(),
-            services.access(),
-            host.as_deref().filter(|_| actor.is_some()),
-        );
+        authorization.act_as(subject.unwrap_or(Subject::Nobody), services.access(), host.as_deref());
         *role = Role::Internal(actor);
         self.publisher.forget_routes();
     }
@@ -391,16 +420,16 @@ impl Connection {
         if host.is_gone() {
             return Err(Refusal::NoVirtualHost(name));
         }
-        if caller.user.is_some() {
-            let access = caller.services.access();
-            let admitted =
-                caller.authorization.rights_in(access, &host).and_then(|_| access.count_connection(&host));
-            admitted
-                .map_err(|refusal| {
-                    access.record_refused_connection(caller.authorization.principal(), refusal, now)
-                })
-                .inspect_err(|refusal| audit::refusal(&caller.own_actor(), host.name(), &explain(refusal)))?;
+        if caller.services.queues().remote().is_cut_off() && caller.needs_lease() {
+            return Err(Unavailable::Majority.into());
         }
+        let (access, login) = (caller.services.access(), caller.authorization.subject().login());
+        caller
+            .authorization
+            .rights_in(access, &host)
+            .and_then(|_| access.count_connection(&host))
+            .map_err(|refusal| access.record_refused_connection(login, refusal, now))
+            .inspect_err(|refusal| audit::refusal(&caller.own_actor(), host.name(), &explain(refusal)))?;
         self.enter_host(host, now);
         Ok(Reply::Done)
     }
@@ -416,14 +445,14 @@ impl Connection {
     #[cold]
     pub(super) fn renew_access(&mut self, now: Time) {
         let trusted = self.caller.trusted_session();
-        let Caller { services, role, user, host, authorization, .. } = &mut self.caller;
+        let Caller { services, role, holder, host, authorization, .. } = &mut self.caller;
         let is_valid = authorization.begin_renewal(services.access());
         // The deletion of a virtual host closes its connections.
         let Some(host) = host.as_ref().filter(|host| is_valid && role.has_login() && !host.is_gone()) else {
             return;
         };
-        if let Some(user) = user {
-            self.quota.renew(services.access(), user, host, now);
+        if let Some(holder) = holder {
+            self.quota.renew(services.access(), holder, host, now);
         }
         match authorization.renew(
             services.access(),
@@ -553,7 +582,7 @@ impl Connection {
         if matches!(caller.role, Role::Client) {
             services.connections().names.release_all(services.runtime(), caller.id);
             caller.release_client_id();
-            services.connections().close(caller.id, caller.user.as_ref());
+            services.connections().close(caller.id, caller.holder.as_ref());
             services.counters().add(Counter::ConnectionsClosed, self.refused.is_none().into());
         }
     }

@@ -5,7 +5,7 @@
 //! in with the correct password.
 
 use crate::model::DEFAULT_HOST;
-use crate::model::{Holder, Limit, Principal, explain};
+use crate::model::{Admission, Holder, Limit, Login, Subject, explain};
 use crate::runtime::counters::Counter;
 use crate::runtime::events::{Actor, BrokerEvent};
 use crate::runtime::{Delayed, audit};
@@ -24,13 +24,13 @@ const LONGEST_DELAY: Duration = Duration::from_secs(5);
 
 /// A SCRAM login that has not ended.
 #[derive(Debug)]
-pub(crate) enum Login {
+pub(crate) enum ScramLogin {
     /// The client has still to prove that it knows the password.
     AwaitingProof(Exchange),
     /// The client has proved it, and has still to say that it has seen the server's proof.
     Proved {
-        /// The user's name.
-        user: String,
+        /// The user that it has proved to be.
+        user: Login,
         /// The hash of the SCRAM mechanism.
         hash: ScramHash,
     },
@@ -55,7 +55,7 @@ fn scram_name(hash: ScramHash) -> &'static str {
 /// Executes the login requests of one connection.
 pub(super) struct Authenticator<'a> {
     pub(super) caller: &'a mut Caller,
-    pub(super) login: &'a mut Option<Box<Login>>,
+    pub(super) login: &'a mut Option<Box<ScramLogin>>,
 }
 
 impl Authenticator<'_> {
@@ -90,7 +90,7 @@ impl Authenticator<'_> {
             }),
         };
         let result = match checked {
-            Ok(principal) => self.log_in(Principal { client, ..principal }, mechanism_name(mechanism)),
+            Ok(login) => self.log_in(Login { client, ..login }, mechanism_name(mechanism)),
             Err(fault) => Err(self.refuse_login(user, fault, now)),
         };
         self.answer_after(delay, Event::Reply { session, result }, now)
@@ -135,7 +135,8 @@ impl Authenticator<'_> {
     /// Replace the connection's token by another one of the same user. Other logins last as long as their
     /// connections, so their new secrets are not looked at.
     pub(super) fn update_secret(&mut self, secret: &[u8], now: Time) -> Answer {
-        let Some(Principal { name, token: Some(token), .. }) = self.caller.authorization.principal().cloned()
+        let Some(Login { name, token: Some(token), .. }) =
+            self.caller.authorization.subject().login().cloned()
         else {
             return Ok(Reply::Done);
         };
@@ -150,8 +151,8 @@ impl Authenticator<'_> {
                 Some(checked) => checked,
                 None => Err(LoginFault::Token("it is not a JWT".into())),
             };
-        let principal = checked.map_err(|fault| self.refuse_login(&name, fault, now))?;
-        self.caller.authorization.set_principal(Some(principal));
+        let login = checked.map_err(|fault| self.refuse_login(&name, fault, now))?;
+        self.caller.authorization.set_subject(login.into());
         let peer = self.caller.entry.endpoints.peer;
         tracing::info!(target: "audit", audit = "login", %peer, user = &*name, "token renewed");
 
@@ -163,7 +164,7 @@ impl Authenticator<'_> {
             Exchange::begin(hash, response, nonce, |user| self.caller.services.logins().salt_for(user));
         match begun {
             Ok((exchange, message)) => {
-                *self.login = Some(Box::new(Login::AwaitingProof(exchange)));
+                *self.login = Some(Box::new(ScramLogin::AwaitingProof(exchange)));
                 Ok(Reply::Challenge { message })
             }
             Err(fault) => Err(self.refuse_login("", fault.into(), now)),
@@ -174,20 +175,20 @@ impl Authenticator<'_> {
         let mut delay = Duration::ZERO;
         let result = match self.login.take().map(|login| *login) {
             None => Err(self.refuse_login("", LoginFault::NotBegun, now)),
-            Some(Login::Proved { user, hash }) if response.is_empty() => {
-                self.log_in(Principal::named(&user), scram_name(hash))
+            Some(ScramLogin::Proved { user, hash }) if response.is_empty() => {
+                self.log_in(user, scram_name(hash))
             }
-            Some(Login::Proved { user, .. }) => {
+            Some(ScramLogin::Proved { user, .. }) => {
                 let fault = ScramFault::Malformed("unexpected data after the last message");
-                Err(self.refuse_login(&user, fault.into(), now))
+                Err(self.refuse_login(&user.name, fault.into(), now))
             }
-            Some(Login::AwaitingProof(exchange)) => {
+            Some(ScramLogin::AwaitingProof(exchange)) => {
                 let proved;
+                let user = self.caller.services.logins().login_of(&exchange.user);
                 (proved, delay) = self.in_turn(&exchange.user, now, || self.prove(&exchange, response));
                 match proved {
                     Ok(message) => {
-                        *self.login =
-                            Some(Box::new(Login::Proved { user: exchange.user, hash: exchange.hash }));
+                        *self.login = Some(Box::new(ScramLogin::Proved { user, hash: exchange.hash }));
                         Ok(Reply::Challenge { message })
                     }
                     Err(fault) => Err(self.refuse_login(&exchange.user, fault, now)),
@@ -208,17 +209,20 @@ impl Authenticator<'_> {
         })
     }
 
-    fn log_in(&mut self, principal: Principal, mechanism: &'static str) -> Answer {
-        let user = Arc::clone(&principal.name);
+    fn log_in(&mut self, login: Login, mechanism: &'static str) -> Answer {
+        let user = Arc::clone(&login.name);
         if self.caller.user.is_none() {
             let settings = self.caller.services.settings();
-            let own_limit =
-                self.caller.services.metadata().limit(&Holder::User(Arc::clone(&user)), Limit::Connections);
+            let own_limit = self
+                .caller
+                .services
+                .metadata()
+                .limit(&Holder::User(Arc::clone(&login.holder)), Limit::Connections);
             let let_in = self
                 .caller
                 .services
                 .connections()
-                .log_in(&user, settings.connections_per_user.min(own_limit));
+                .log_in(&login.holder, settings.connections_per_user.min(own_limit));
             let_in.inspect_err(|refusal| {
                 audit::refusal(
                     &Actor { user: Arc::clone(&user), ..self.caller.own_actor() },
@@ -230,16 +234,22 @@ impl Authenticator<'_> {
             let (peer, tls, token) = (
                 self.caller.entry.endpoints.peer,
                 self.caller.entry.transport.encrypted,
-                principal.token.is_some(),
+                login.token.is_some(),
             );
-            let issuer = principal.token.as_ref().map(|token| token.issuer.as_str());
+            let issuer = login.token.as_ref().map(|token| token.issuer.as_str());
             tracing::info!(target: "audit", audit = "login", %peer, user = &*user, mechanism, tls, token, issuer, "logged in");
             self.caller.user = Some(Arc::clone(&user));
-            if settings.authentication.disabled {
-                self.caller.authorization.set_unauthenticated();
+            self.caller.holder = Some(Arc::clone(&login.holder));
+            let subject = if settings.authentication.disabled {
+                Subject::Anonymous(Admission::Open)
             } else {
-                self.caller.authorization.set_principal(Some(principal));
+                login.into()
+            };
+            if let Some(id) = subject.login().filter(|it| it.has_internal_permissions()).and_then(|it| it.id)
+            {
+                self.caller.entry.member.get_or_init(|| (Arc::clone(&user), id));
             }
+            self.caller.authorization.set_subject(subject);
             self.caller.entry.mechanism.get_or_init(|| mechanism);
         }
         Ok(Reply::Authenticated { user: user.to_string() })

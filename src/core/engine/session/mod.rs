@@ -46,7 +46,7 @@ pub(crate) use routed_transactions::RoutedPublishes;
 pub(crate) use table::{Session, SessionTable};
 
 use crate::connections::Endpoints;
-use crate::model::Principal;
+use crate::model::Subject;
 use crate::queue::{Addressed, INTERNAL_BYTES, INTERNAL_MESSAGES, InternalQueue};
 use crate::runtime::counters::Counter;
 use crate::runtime::events::Actor;
@@ -124,12 +124,11 @@ impl Sessions {
         Some(connection)
     }
 
-    /// Opens a connection for one HTTP request. It has the user's limits, and the rights of `principal` or
-    /// else all rights.
+    /// Opens a connection for one HTTP request. It has the rights and the limits of `subject`.
     pub(crate) fn connect_unlisted(
         &self,
         by: &Actor,
-        principal: Option<Principal>,
+        subject: Subject,
         host: Arc<VirtualHost>,
     ) -> Connection {
         let now = self.services.clock().now();
@@ -138,7 +137,8 @@ impl Sessions {
         let mut caller =
             Caller::new(&self.services, self.services.connections().unlisted(endpoints, now), Role::Unlisted);
         caller.user = Some(Arc::clone(&by.user));
-        caller.authorization.set_principal(principal);
+        caller.holder = Some(Arc::clone(subject.login().map_or(&by.user, |login| &login.holder)));
+        caller.authorization.set_subject(subject);
         let mut connection = self.open(caller);
         connection.enter_host(host, now);
         connection

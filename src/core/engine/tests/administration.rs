@@ -67,8 +67,15 @@ fn without_users() -> Authentication {
     Authentication { built_in_guest: true, ..Authentication::default() }
 }
 
-fn log_in(broker: &Broker, name: &str, password: &str) -> Result<Identity, LoginFault> {
-    broker.administration().log_in(name, password.as_bytes(), true)
+pub(super) fn log_in(broker: &Broker, name: &str, password: &str) -> Result<Identity, LoginFault> {
+    log_in_from(broker, name, password, true)
+}
+
+fn log_in_from(broker: &Broker, name: &str, password: &str, is_local: bool) -> Result<Identity, LoginFault> {
+    let origin =
+        (std::net::Ipv4Addr::LOCALHOST.into(), &fairlead_kernel::session::Transport::plain(is_local));
+    let subject = broker.administration().log_in(name, password.as_bytes(), origin)?;
+    Ok(broker.administration().identity(&subject).unwrap())
 }
 
 #[test]
@@ -83,11 +90,7 @@ fn a_user_is_made_changed_and_deleted() {
     assert_eq!(administer(&broker, put_user("ann", "2", &["policymaker"])), Ok(Outcome::Changed));
     assert_eq!(log_in(&broker, "ann", "1"), Err(LoginFault::WrongSecret), "it was remembered as right");
     assert!(log_in(&broker, "ann", "2").is_ok());
-    assert_eq!(
-        broker.administration().log_in("ann", b"2", false),
-        Err(LoginFault::WithoutTls),
-        "from another machine"
-    );
+    assert_eq!(log_in_from(&broker, "ann", "2", false), Err(LoginFault::WithoutTls), "from another machine");
     let disabled = Authentication { disabled: true, ..Authentication::default() };
     broker.reload(with_file(disabled)).unwrap();
     assert_eq!(

@@ -1,6 +1,6 @@
 //! The commands in the owner's inbox, and their answers.
 
-use super::encoding::{Encoded, encode_enum, encode_struct};
+use super::encoding::{Encoded, Trailing, encode_enum, encode_struct};
 use super::{INBOX, envelope, segments};
 use crate::session::OWN;
 use crate::{message, topic};
@@ -42,7 +42,8 @@ impl Position {
 /// A message that the owner publishes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Content {
-    pub(crate) exchange: String,
+    /// The exchange.
+    pub exchange: String,
     /// The routing key.
     pub key: String,
     /// Whether it becomes the value of its topic.
@@ -112,6 +113,15 @@ pub struct Will {
     pub(crate) content: Content,
 }
 
+/// The user of the broker who has left a will, and must still be allowed to publish it when it is due.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Author {
+    /// The user's name.
+    pub user: String,
+    /// The user's id.
+    pub id: u64,
+}
+
 /// What a command asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -127,6 +137,8 @@ pub enum Action {
         is_late: bool,
         /// The limit for the bytes of all large wills. It is a part of the command so that the next owner decides alike.
         will_bytes: u64,
+        /// The agent adds this. It is absent if a token or a backend decides on the permissions.
+        author: Trailing<Box<Author>>,
     },
     /// Ends an epoch. The intervals of its will and its session count from the time of the command.
     Close {
@@ -275,11 +287,12 @@ pub struct Answer {
 encode_struct!(Epoch: agent, connection);
 encode_struct!(Position: series, sequence);
 encode_struct!(Content: exchange, key, retain, head, payload);
+encode_struct!(Author: user, id);
 encode_struct!(Will: delay, content);
 encode_struct!(Command: client, epoch, number, at, action);
 encode_struct!(Answer: connection, number, outcome);
 encode_enum!(Action:
-    1 => Open { will, expiry, is_resumed, is_late, will_bytes },
+    1 => Open { will, expiry, is_resumed, is_late, will_bytes, author },
     2 => Close { expiry, discards_will },
     3 => Lose,
     4 => Expire,

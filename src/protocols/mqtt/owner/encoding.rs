@@ -1,6 +1,6 @@
 //! The stored form of commands and sessions: fields in their order, big-endian numbers, and a length before each list.
 //!
-//! Later releases must read it, so a tag never changes its meaning, and a new field needs a new tag.
+//! Later releases must read it, so a tag never changes its meaning, and a new field needs a new tag or is [`Trailing`].
 
 use bytes::{Buf, Bytes};
 use fairlead_kernel::{ConnectionId, Time};
@@ -132,6 +132,26 @@ impl<T: Encoded> Encoded for Option<T> {
 
     fn take_from(bytes: &mut Bytes) -> Option<Self> {
         if bool::take_from(bytes)? { T::take_from(bytes).map(Some) } else { Some(None) }
+    }
+}
+
+/// An optional last field of a whole message. A reader that does not know it ignores it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trailing<T>(pub Option<T>);
+
+impl<T> Default for Trailing<T> {
+    fn default() -> Self {
+        Trailing(None)
+    }
+}
+
+impl<T: Encoded> Encoded for Trailing<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.iter().for_each(|value| value.put(out));
+    }
+
+    fn take_from(bytes: &mut Bytes) -> Option<Self> {
+        Some(Trailing(if bytes.is_empty() { None } else { Some(T::take_from(bytes)?) }))
     }
 }
 

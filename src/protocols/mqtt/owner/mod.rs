@@ -12,8 +12,8 @@ mod sessions;
 mod tests;
 
 pub use crate::session::queues::{INBOX, RETAINED, SESSIONS};
-pub use commands::{Action, Answer, Command, Content, Epoch, Outcome, Position, Will};
-pub use encoding::Encoded;
+pub use commands::{Action, Answer, Author, Command, Content, Epoch, Outcome, Position, Will};
+pub use encoding::{Encoded, Trailing};
 pub use sessions::{Decision, Sessions, offline_since};
 
 use crate::session::OWN;

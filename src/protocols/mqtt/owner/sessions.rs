@@ -3,8 +3,8 @@
 //! A decision depends only on the record and the command, so the next owner repeats it. A deadline therefore takes effect
 //! through a command too.
 
-use super::encoding::{Encoded, encode_struct};
-use super::{Action, Command, Content, Epoch, Outcome, Position, Will, open_envelope};
+use super::encoding::{Encoded, Trailing, encode_struct};
+use super::{Action, Author, Command, Content, Epoch, Outcome, Position, Will, open_envelope};
 use bytes::Bytes;
 use fairlead_kernel::{MessageView, Time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,9 +43,10 @@ struct Session {
     will: Option<Box<Will>>,
     will_due: Option<Time>,
     reads: Vec<String>,
+    author: Trailing<Box<Author>>,
 }
 
-encode_struct!(Session: changed, holder, evicted, expiry, ends, will, will_due, reads);
+encode_struct!(Session: changed, holder, evicted, expiry, ends, will, will_due, reads, author);
 
 /// Since when the stored session with this saved record has had no connection.
 #[must_use]
@@ -61,6 +62,8 @@ pub struct Decision {
     pub outcome: Outcome,
     /// The will or retained message to publish.
     pub message: Option<Content>,
+    /// Who has left the will.
+    pub author: Option<Box<Author>>,
     /// The client's new record, to be saved once the message is routed. An empty one removes the old.
     pub record: Option<Bytes>,
     /// Whether the queues of the session are to be deleted.
@@ -101,12 +104,15 @@ impl Session {
     /// Executes a command that may change the record.
     fn apply(&mut self, command: &Command) -> Decision {
         let (mut decision, is_current) = (Decision::default(), self.holder == Some(command.epoch));
+        decision.author = self.will.as_ref().and_then(|_| self.author.0.clone());
         match &command.action {
-            Action::Open { will, expiry, is_resumed, is_late, .. } if !is_late || self.holder.is_none() => {
+            Action::Open { will, expiry, is_resumed, is_late, author, .. }
+                if !is_late || self.holder.is_none() =>
+            {
                 // A will must not follow the CONNACK of its successor.
                 decision.message = self.open(command, *is_resumed).filter(|_| !is_late);
                 decision.outcome = Outcome::Opened { reads: self.reads.clone() };
-                (self.will, self.expiry) = (will.clone(), *expiry);
+                (self.will, self.expiry, self.author) = (will.clone(), *expiry, author.clone());
             }
             Action::Close { expiry, discards_will } if is_current => {
                 self.will.take_if(|_| *discards_will);

@@ -15,6 +15,7 @@ fn content() -> Content {
 
 fn open(delay: u32, expiry: u32) -> Action {
     Action::Open {
+        author: Default::default(),
         will: Some(Box::new(Will { delay, content: content() })),
         expiry,
         is_resumed: expiry > 0,
@@ -53,7 +54,14 @@ fn opened(delay: u32, expiry: u32) -> Sessions {
 fn a_takeover_publishes_the_will_once_and_fences_the_old_epoch() {
     let mut sessions = opened(0, 0);
     assert_eq!(apply(&mut sessions, &command(2, 1, open(0, 0))).message, Some(content()));
-    let late = Action::Open { will: None, expiry: 0, is_resumed: true, is_late: true, will_bytes: 0 };
+    let late = Action::Open {
+        will: None,
+        expiry: 0,
+        is_resumed: true,
+        is_late: true,
+        will_bytes: 0,
+        author: Default::default(),
+    };
     for (action, evicted) in
         [(Action::Retain { content: content(), is_fenced: true }, 1), (late, 1), (DROP, 0), (Action::Lose, 0)]
     {

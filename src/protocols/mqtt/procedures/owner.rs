@@ -148,7 +148,14 @@ pub(super) async fn open(
     }
     // The inbox, the owner and its record each have a copy of a will.
     let will_bytes = (engine.settings.retained_bytes / 4).max(LEAST_WILL_BYTES);
-    let open = Action::Open { will: will.map(stored_form), expiry, is_resumed, is_late: false, will_bytes };
+    let open = Action::Open {
+        will: will.map(stored_form),
+        expiry,
+        is_resumed,
+        is_late: false,
+        will_bytes,
+        author: Default::default(),
+    };
     match register(engine, open, if is_needed { TIMEOUT } else { SHORT_TIMEOUT }).await {
         Err(outcome) if is_needed => Err(fault_of(&outcome)),
         result => Ok(result.unwrap_or_default()),
@@ -165,7 +172,14 @@ pub(super) async fn ensure_epoch(engine: &Engine) -> Result<(), Fault> {
         None => {}
     }
     let expiry = engine.with(|state| state.expiry);
-    let open = Action::Open { will: None, expiry, is_resumed: true, is_late: true, will_bytes: u64::MAX };
+    let open = Action::Open {
+        will: None,
+        expiry,
+        is_resumed: true,
+        is_late: true,
+        will_bytes: u64::MAX,
+        author: Default::default(),
+    };
     register(engine, open, TIMEOUT).await.map(drop).map_err(|outcome| fault_of(&outcome))
 }
 

@@ -36,8 +36,8 @@ pub(crate) struct Directory {
     timeout: Duration,
     /// The index of the server that has last answered.
     preferred: AtomicUsize,
-    /// The groups that the log has reported as missing.
-    missing_groups: Mutex<HashSet<String>>,
+    /// The groups and scopes that the log has reported as granting nothing.
+    reported: Mutex<HashSet<String>>,
 }
 
 impl Directory {
@@ -75,7 +75,7 @@ impl Directory {
             tls,
             timeout,
             preferred: AtomicUsize::new(0),
-            missing_groups: Mutex::default(),
+            reported: Mutex::default(),
         })
     }
 
@@ -177,11 +177,22 @@ impl Directory {
                 }
             }
         }
-        Ok(scopes.into_iter().filter_map(|scope| scope_of_user(scope, name)).collect())
+        let filled = |scope: &String| {
+            let filled = scope_of_user(scope, name);
+            if filled.is_none() && self.reported.lock().insert(scope.clone()) {
+                tracing::warn!(
+                    scope,
+                    user = name,
+                    "a scope grants nothing to users whose names contain its separator"
+                );
+            }
+            filled
+        };
+        Ok(scopes.into_iter().filter_map(filled).collect())
     }
 
     fn report_missing(&self, group: &str) {
-        if self.missing_groups.lock().insert(group.to_owned()) {
+        if self.reported.lock().insert(group.to_owned()) {
             tracing::warn!(
                 group,
                 "a group of auth_backends.ldap.groups does not exist or cannot be read, so it grants nothing"
@@ -243,5 +254,9 @@ impl Service for Directory {
 
     fn knows_clients(&self) -> bool {
         false
+    }
+
+    fn ignores_spelling(&self) -> bool {
+        true
     }
 }

@@ -27,6 +27,7 @@ pub struct Session {
     pub(super) socket: Socket,
     pub(super) codec: Box<dyn Codec>,
     is_open: bool,
+    is_barred: bool,
     pub(super) ignores_input: bool,
     pub(super) is_closed: bool,
     pub(super) request: Option<Request>,
@@ -68,6 +69,7 @@ impl Session {
             socket,
             codec,
             is_open: false,
+            is_barred: model.bars(profile.user),
             ignores_input: false,
             is_closed: false,
             request: None,
@@ -204,7 +206,11 @@ impl Session {
             note(format_args!("connection {} hears {event:?}", self.connection));
         }
         match event {
-            Event::Opened => (self.is_open, model.connections[self.connection].has_opened) = (true, true),
+            Event::Opened => {
+                (self.is_open, model.connections[self.connection].has_opened) = (true, true);
+                // A refusal of AMQP 1.0 begins with an open frame too.
+                return access::check_opening(self.profile, self.is_barred && !self.is_closed);
+            }
             Event::Done(count) => return self.on_answer(count, model),
             Event::Confirmed { numbers, is_accepted } => self.on_confirm(numbers, is_accepted, model),
             Event::Returned(body) => {

@@ -43,6 +43,15 @@ impl Model {
         }
     }
 
+    /// Whether no node may admit a new connection of this user, even one that is cut off.
+    pub fn bars(&self, user: User) -> bool {
+        use Revocation::{DeletePermissions, DeleteUser, ReplaceUser};
+        user == User::Contractor
+            && self.revoked.is_some_and(|it| {
+                it.is_committed && matches!(it.kind, DeletePermissions | DeleteUser | ReplaceUser)
+            })
+    }
+
     pub fn denies(&self, user: User, right: Right) -> bool {
         self.denied_since(user, right).is_some()
     }

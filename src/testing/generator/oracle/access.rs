@@ -13,6 +13,17 @@ pub fn check_success(task: &Task, is_forbidden: bool) -> Checked {
     Ok(())
 }
 
+/// `is_barred` says that the user had lost its virtual host before the connection began.
+pub fn check_opening(profile: Profile, is_barred: bool) -> Checked {
+    if is_barred {
+        return violation(
+            "access: a node admits a user that the cluster has revoked",
+            format_args!("{profile:?}"),
+        );
+    }
+    Ok(())
+}
+
 fn only_reads(action: &Action) -> bool {
     use Action::*;
     matches!(
@@ -27,14 +38,12 @@ fn is_permitted_to_contractor(model: &Model, action: &Action) -> Option<bool> {
     let Some(revoked) = model.revoked else { return Some(true) };
     let is_whole = revoked.kind.takes(Right::Write);
     let keeps_entry = !is_whole || revoked.kind == Revocation::EmptyPatterns;
-    let is_metadata = action.changes_settings() || matches!(action, Delete | Unbind | Pause);
     match action {
         // A policymaker needs only an entry for the virtual host.
         SetPolicy { .. } | Overrule(_) | DeletePolicy { .. } if keeps_entry => Some(true),
         Bridge | PauseBridge | ResumeBridge | RestartBridge | DeleteBridge if keeps_entry => None,
-        // Even a node that is cut off accepts no change of the cluster metadata by outdated permissions.
-        _ if is_whole && is_metadata && revoked.is_committed => Some(false),
-        _ if revoked.known_since.is_none() => None,
+        // Even a node that is cut off accepts no request by outdated permissions.
+        _ if !revoked.is_committed => None,
         _ if is_whole => Some(false),
         Bind => Some(false),
         Retry | Move | Park | Edit | Deliver | Unbind if revoked.kind.takes(Right::Read) => Some(false),

@@ -69,7 +69,7 @@ impl Machine {
     }
 
     pub fn connect(&self) -> Checked<LocalEnd> {
-        let opened = LocalEnd::open(&self.opened.broker, self.name, "/", &LocalUser::default(), u64::MAX);
+        let opened = LocalEnd::open(&self.opened.broker, self.name, "/", &LocalUser::broker(), u64::MAX);
         opened.map_err(|failure| violated("service", format!("cannot connect: {failure}")))
     }
 }

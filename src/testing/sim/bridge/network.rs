@@ -27,7 +27,7 @@ impl Connector for Network {
     fn connect(&self, _: &Place, role: Role, _: usize) -> Connecting {
         let side = usize::from(role != Role::Source);
         let (name, broker) = [("source", &self.source), ("target", &self.target)][side];
-        let opened = LocalEnd::open(&broker.lock(), name, "/", &LocalUser::default(), u64::MAX);
+        let opened = LocalEnd::open(&broker.lock(), name, "/", &LocalUser::broker(), u64::MAX);
         let (cuts, early) = (Arc::clone(&self.cuts), self.confirms_early.then_some(0));
         let cuts_before = cuts[side].load(Ordering::Relaxed);
         let protocol = self.protocol;

@@ -90,9 +90,11 @@ function columns(expanded, channels, consumers) {
       cell: ({ members, isGroup }) =>
         blocked(members)
           ? status('critical', isGroup ? `${blocked(members)} blocked` : 'Blocked')
-          : members.some(({ name }) => stalled.has(name))
-            ? status('warning', 'Prefetch full')
-            : status('ok', labelOf(members[0].state)),
+          : members.some(({ state }) => state === 'limited')
+            ? status('warning', 'Rate limited')
+            : members.some(({ name }) => stalled.has(name))
+              ? status('warning', 'Prefetch full')
+              : status('ok', labelOf(members[0].state)),
     },
     numeric('Connections', (line) => line.isGroup && amount(line.members.length)),
     numeric('Channels', (line) => amount(sum(line, (it) => it.channels))),

@@ -37,7 +37,7 @@ export function clientNames(lifetime, vhost) {
   /** @param {string} queue */
   const bridgesFrom = (queue) =>
     (bridges.data ?? []).filter(({ source, state }) => {
-      const end = ['running', 'blocked'].includes(state) && localEnd(source ?? '');
+      const end = ['running', 'blocked', 'limited'].includes(state) && localEnd(source ?? '');
       return end && end.vhost === vhost() && end.object === `queue '${queue}'`;
     });
 

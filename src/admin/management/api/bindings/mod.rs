@@ -9,7 +9,7 @@ use super::changes;
 use super::exchanges::name_of;
 use super::fields::{Arguments, Body, Fields, FromFields};
 use crate::AppState;
-use crate::access::{Manager, Visible};
+use crate::access::{Caller, Visible};
 use crate::answers::{Answer, Fault};
 use crate::api::check_vhost;
 use crate::api::pages::{List, One, Paging};
@@ -145,7 +145,7 @@ impl Output for Bound {
 /// Makes a binding. The answer's `Location` is the address of the binding.
 pub(crate) async fn bind(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path(ends): Path<BindingEnds>,
     body: Body<NewBinding>,
 ) -> Answer<Bound> {
@@ -156,7 +156,7 @@ pub(crate) async fn bind(
     // As in RabbitMQ, the address is relative to the request's, and the key is encoded once more: clients decode it once.
     let location = format!("{}/{}", segment(&ends.destination), segment(&properties_key::of(&binding)));
     let command = Command::Bind { vhost: ends.vhost, binding };
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     changes::carry_out(&state, command, by).await?;
     Ok(Bound { location })
 }
@@ -197,12 +197,12 @@ pub(crate) async fn one(
 /// Deletes a binding.
 pub(crate) async fn unbind(
     State(state): State<AppState>,
-    manager: Manager,
+    caller: Caller,
     Path(location): Path<BindingLocation>,
     mode: Mode,
 ) -> Answer<OrPreview<NoContent>> {
     let BindingReport { vhost, binding } = location.find(&state)?;
     let command = Command::Unbind { vhost: vhost.to_string(), binding };
-    let by = manager.permit(&state, &command)?;
+    let by = caller.permit_command(&state, &command)?;
     mode.apply(&state, command, by).await
 }

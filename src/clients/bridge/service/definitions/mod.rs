@@ -2,7 +2,7 @@
 
 mod lending;
 
-use super::owner::Owner;
+use super::owner::{self, Owner};
 use super::store::{self, Control, Record, StoreError};
 use super::vault::Sealed;
 use super::{Settings, SharedSettings};
@@ -99,6 +99,8 @@ pub struct Listed {
     pub value: Json,
     /// Whether secrets are masked in it.
     pub is_masked: bool,
+    /// The user whose permissions restrict it, unless it has full access. It is empty if the owner may no longer run it.
+    pub restricted_to: Option<Arc<str>>,
     /// Whether it survives a restart.
     pub is_durable: bool,
 }
@@ -179,6 +181,13 @@ impl Definitions {
         record.secrets.open(self.settings.load().key.as_ref(), &context(component, key))
     }
 
+    /// The owners of all definitions.
+    #[must_use]
+    pub fn owners(&self) -> Vec<Owner> {
+        let records = Component::ALL.into_iter().flat_map(|component| self.records(component).into_values());
+        records.map(|(record, _)| record.owner).collect()
+    }
+
     /// The definition with its secrets.
     pub(super) fn reveal(&self, component: Component, key: &Key, record: &Record) -> Result<Json, String> {
         Ok(secrets::reveal(&record.value, &self.secrets_of(component, key, record)?))
@@ -201,7 +210,9 @@ impl Definitions {
         let listed = |(key, (record, is_durable)): (Key, (Record, bool))| {
             let revealed = with_secrets.then(|| self.reveal(component, &key, &record).ok()).flatten();
             let is_masked = revealed.is_none() && record.secrets != Sealed::Plain(Secrets::new());
-            Listed { key, value: revealed.unwrap_or(record.value), is_masked, is_durable }
+            let grant = owner::grant(&record.owner, &self.broker, &self.settings.load(), &key.0);
+            let restricted_to = grant.map_or(Some(Arc::default()), |it| it.is_restricted.then_some(it.user));
+            Listed { key, value: revealed.unwrap_or(record.value), is_masked, restricted_to, is_durable }
         };
         self.records(component).into_iter().map(listed).collect()
     }
@@ -220,7 +231,7 @@ impl Definitions {
         let before = before.map(|(record, _)| record);
         // Secrets that cannot be decrypted any more can be replaced.
         let stored = before.as_ref().and_then(|it| self.secrets_of(component, &key, it).ok());
-        let grant = owner.grant(&self.broker, &key.0)?;
+        let grant = owner::grant(&owner, &self.broker, &settings, &key.0)?;
         let may_keep = !grant.is_restricted || before.as_ref().is_none_or(|it| it.owner == owner);
         let secrets =
             lending::extract(&mut value, stored.as_ref().unwrap_or(&Secrets::new()), &owner, may_keep)?;
@@ -327,7 +338,8 @@ impl Definitions {
     pub(super) fn check_member(&self, owner: &Owner, upstream: &Key, member: &Json) -> Result<(), String> {
         let Err(refusal) = lending::check_foreign_member(&upstream.1, member) else { return Ok(()) };
         let is_own = self.find(Component::Upstream, upstream).is_none_or(|(it, _)| it.owner == *owner);
-        let is_administrator = owner.grant(&self.broker, &upstream.0).is_ok_and(|it| !it.is_restricted);
+        let is_administrator = owner::grant(owner, &self.broker, &self.settings.load(), &upstream.0)
+            .is_ok_and(|it| !it.is_restricted);
         if is_own || is_administrator { Ok(()) } else { Err(refusal) }
     }
 
@@ -357,6 +369,14 @@ impl Definitions {
             Outcome::Created => self.check_room(1).map(|()| "created").map_err(Error::Invalid)?,
             Outcome::Changed | Outcome::Adopted => "changed",
         };
+        if is_durable && matches!(&record.secrets, Sealed::Plain(secrets) if !secrets.is_empty()) {
+            let (vhost, name) = (&*key.0, &*key.1);
+            tracing::warn!(
+                vhost,
+                name,
+                "the passwords of a bridge are stored unencrypted: set bridges.key_file"
+            );
+        }
         let paused = if record.paused { " (paused)" } else { "" };
         self.replace(component, &key, Some(record), is_durable).await?;
         audit(by, &format!("{} {verb}{paused}", component.name()), &key, summary.as_deref());

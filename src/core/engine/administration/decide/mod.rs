@@ -8,7 +8,7 @@ use crate::administration::check::Subject;
 use crate::administration::command::Command;
 use crate::administration::decide::users::Credentials;
 use crate::administration::fault::{Fault, Thing};
-use crate::model::{AdministeredChange, AdministeredState, Settings};
+use crate::model::{AdministeredChange, AdministeredState, Directory, Settings, UserId};
 use fairlead_kernel::topology::PolicyKind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,17 +44,23 @@ pub(super) struct View<'a> {
     pub(super) settings: &'a Settings,
     pub(super) state: &'a AdministeredState,
     pub(super) hosts: &'a dyn HostNames,
+    /// The id of a user that the command creates.
+    pub(super) new_user: UserId,
+    /// Whether the command must not remove the last administrator.
+    pub(super) keeps_administrator: bool,
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
+    fn directory(self) -> Directory<'a> {
+        Directory { settings: self.settings, state: self.state }
+    }
+
     fn host(self, name: &str) -> Result<Arc<str>, Fault> {
         self.hosts.find(name).cloned().ok_or_else(|| Subject(Thing::VirtualHost, name).not_found())
     }
 
     fn check_user(self, name: &str) -> Result<(), Fault> {
-        let exists = self.settings.authentication.users.contains_key(name)
-            || self.state.user(self.settings, name).is_some();
-        if exists { Ok(()) } else { Err(Subject(Thing::User, name).not_found()) }
+        if self.directory().has_user(name) { Ok(()) } else { Err(Subject(Thing::User, name).not_found()) }
     }
 
     /// Decides on a command that is not about exchanges, queues or bindings. `credentials` are derived from
@@ -73,6 +79,7 @@ impl View<'_> {
                 users::put(self, name, (secret.as_ref(), credentials), tags.as_deref(), *overlap_seconds)
             }
             Command::DeleteUser { name } => users::delete(self, name),
+            Command::RetireUser { name } => Ok(users::retire(self, name)),
             Command::PutPermission(permission) => users::put_permission(self, permission),
             Command::DeletePermission { vhost, user } => users::delete_permission(self, vhost, user),
             Command::PutTopicPermission(topic) => restrictions::put_topic_permission(self, topic),

@@ -6,7 +6,7 @@ use crate::administration::Outcome;
 use crate::administration::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
 use crate::administration::command::Command;
 use crate::administration::fault::{Fault, Thing};
-use crate::model::{AdministeredChange, Grants, Permission, PreviousPassword, User};
+use crate::model::{ADMINISTRATOR, AdministeredChange, Grants, Holder, Permission, PreviousPassword, User};
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash, Secret};
 use fairlead_kernel::Time;
@@ -32,6 +32,13 @@ impl Credentials {
             None => logins.stored_forms(name, secret),
         };
         Some(Credentials { hash, verifiers, set_at: now.0.div_ceil(1_000_000_000) })
+    }
+
+    /// Credentials that only tell whether there is a password, because deriving them would slow down a trial.
+    pub(crate) fn for_trial(command: &Command) -> Option<Credentials> {
+        let Command::PutUser { secret: Some(secret), .. } = command else { return None };
+        let hash = (*secret != Secret::Hash(PasswordHash::OF_NOTHING)).then_some(PasswordHash::OF_NOTHING);
+        Some(Credentials { hash, verifiers: None, set_at: 0 })
     }
 }
 
@@ -81,7 +88,8 @@ pub(super) fn put(
     if before.is_none() && view.state.users.size() >= USERS_MOST {
         return Err(subject.too_many(USERS_MOST));
     }
-    let mut user = before.cloned().unwrap_or_else(|| User { restricted: true, ..User::default() });
+    let mut user =
+        before.cloned().unwrap_or_else(|| User { restricted: true, id: view.new_user, ..User::default() });
     if let Some(new) = credentials.filter(|new| (new.hash, &new.verifiers) != (user.hash, &user.verifiers)) {
         // An import may only give the default password in another form. A list of users must still remove that guest.
         user.built_in &= new.hash.is_some_and(|hash| hash.is_of(GUEST.as_bytes()));
@@ -96,31 +104,65 @@ pub(super) fn put(
     }
     user.previous.take_if(|_| overlap_seconds == Some(0));
     user.tags = tags.map_or(user.tags, Into::into);
+    let loses_password = before.is_some_and(User::has_password) && !user.has_password();
+    if loses_password || !user.tags.iter().any(|tag| tag == ADMINISTRATOR) {
+        check_other_administrator(view, name)?;
+    }
     let outcome = outcome(before, Some(&user));
     let (outcome, mut changes) = with_change(outcome, AdministeredChange::User(name.into(), Arc::new(user)));
     if before.is_none() {
-        // A user of this name who has left the configuration file must not pass its permissions on.
-        let hosts = view
-            .state
-            .permissions
-            .keys()
-            .filter(|(_, user)| **user == *name)
-            .map(|(host, _)| Arc::clone(host));
-        changes.extend(hosts.map(|host| AdministeredChange::NoPermission(host, name.into())));
+        changes.extend(remove_leftovers(view, name));
     }
     Ok((outcome, changes))
 }
 
-pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
-    if view.settings.authentication.users.contains_key(name) && view.state.user(view.settings, name).is_some()
-    {
-        // The stored permissions stay, because they apply to a user for which the file has none.
-        let replaced = User { built_in: true, restricted: true, ..User::default() };
-        return Ok((DELETED, vec![AdministeredChange::User(name.into(), Arc::new(replaced))]));
+/// Removes what was stored for a user of this name who has left the configuration file.
+fn remove_leftovers(view: View<'_>, name: &str) -> Vec<AdministeredChange> {
+    let is_own = |(_, user): &&(Arc<str>, Arc<str>)| **user == *name;
+    let permissions = view.state.permissions.keys().filter(is_own).cloned();
+    let topics = view.state.topics.keys().filter(is_own).cloned();
+    let holder = Holder::User(name.into());
+    let limits = holder.limits().iter().filter(|it| view.state.limits.contains_key(&(holder.clone(), **it)));
+    permissions
+        .map(|(host, user)| AdministeredChange::NoPermission(host, user))
+        .chain(topics.map(|(host, user)| AdministeredChange::Topics(host, user, Vec::new())))
+        .chain(limits.map(|limit| AdministeredChange::Limit(holder.clone(), *limit, None)))
+        .collect()
+}
+
+fn check_other_administrator(view: View<'_>, name: &str) -> Result<(), Fault> {
+    if view.keeps_administrator && view.directory().is_last_administrator(name) {
+        return Err(Subject(Thing::User, name).invalid(
+            "the number of other administrators with a password",
+            "0".to_owned(),
+            "at least 1: create another administrator first, or use the broker's local socket".to_owned(),
+        ));
     }
+    Ok(())
+}
+
+pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
     check_not_configured(view, name)?;
     view.check_user(name)?;
+    check_other_administrator(view, name)?;
     Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
+}
+
+/// See [`Directory::retired_names`](crate::model::Directory::retired_names). Topic permissions and limits stay, because
+/// they only restrict.
+pub(super) fn retire(view: View<'_>, name: &str) -> (Outcome, Vec<AdministeredChange>) {
+    let directory = view.directory();
+    // The mark has the id of the next configured user of this name.
+    let id = directory.has_left(name).then_some(view.new_user).or(directory.is_hidden(name).then_some(0));
+    let mark = id.map(|id| Arc::new(User { built_in: true, restricted: true, id, ..User::default() }));
+    let mark = mark.filter(|mark| view.state.users.get(name) != Some(mark));
+    let permissions = view.state.permissions.keys();
+    let changes: Vec<_> = permissions
+        .filter(|(_, user)| **user == *name && directory.ignores_permissions(name))
+        .map(|(host, user)| AdministeredChange::NoPermission(Arc::clone(host), Arc::clone(user)))
+        .chain(mark.map(|mark| AdministeredChange::User(name.into(), mark)))
+        .collect();
+    (if changes.is_empty() { Outcome::Unchanged } else { DELETED }, changes)
 }
 
 fn check_permissions_not_configured(view: View<'_>, user: &str) -> Result<(), Fault> {
@@ -155,7 +197,7 @@ pub(super) fn delete_permission(view: View<'_>, vhost: &str, user: &str) -> Deci
         return Err(Subject(Thing::Permission, user).not_found());
     }
     // The deletion would not revoke anything, and could grant everything.
-    if view.state.is_unrestricted(view.settings, user) == Some(true) {
+    if view.directory().is_unrestricted(user) {
         return Err(Subject(Thing::Permission, user).invalid(
             "the user's access without this entry",
             "unrestricted".to_owned(),

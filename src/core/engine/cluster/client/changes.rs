@@ -100,6 +100,12 @@ impl Client {
         });
         let (host, mut commands) = match decided {
             Err(refusal) => return reply(connection, &asked, Err(refusal), true),
+            // The log would commit the proposal later, even if the user has lost its access by then.
+            Ok((_, decision))
+                if is_cut_off && !decision.commands.is_empty() && connection.caller().needs_lease() =>
+            {
+                return self.wait_for_map(asked);
+            }
             Ok((host, Decision { commands, .. })) if !commands.is_empty() => (host, commands),
             // The metadata of a node that is cut off may be outdated, so it cannot show that there is nothing
             // to do.

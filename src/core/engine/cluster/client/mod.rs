@@ -255,7 +255,10 @@ impl Client {
                 self.complete_change(connection, asked, &Effect::Changed(pair), now)
             }
             (Wait::Proposal | Wait::Map, Outcome::Agreed(_) | Outcome::Again) if now < asked.until => {
-                self.dispatch(connection, asked, now)
+                match connection.permit_again(asked.session, &asked.request, now) {
+                    Ok(()) => self.dispatch(connection, asked, now),
+                    Err(refusal) => asked.reply(Err(refusal)),
+                }
             }
             (Wait::Map, _) => {
                 let refusal = self.cause_of_timeout(connection, &asked.request);

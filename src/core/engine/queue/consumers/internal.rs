@@ -3,7 +3,7 @@
 //! The queue is outside the topology. Routing adds it to the targets of a message whose exchange and key
 //! address the internal connection, which is its only consumer.
 
-use crate::model::Principal;
+use crate::model::Subject;
 use crate::queue::cell::QueueCell;
 use crate::runtime::events::Actor;
 use crate::topology::VirtualHost;
@@ -20,7 +20,7 @@ pub(crate) const INTERNAL_BYTES: u64 = 16 << 20;
 pub type Addressed = fn(exchange: &str, key: &str) -> bool;
 
 /// A client that has sent a message, and its login.
-pub(crate) type Sender = (Actor, Option<Principal>);
+pub(crate) type Sender = (Actor, Subject);
 
 #[derive(Debug)]
 pub(crate) struct InternalQueue {

@@ -63,11 +63,7 @@ impl<'t> CheckedExchanges<'t> {
         let Some(exchange) = self.exchanges.iter_mut().find(|it| &**it.record.name() == name) else {
             return false;
         };
-        let is_permitted = exchange.allows_any_key
-            || caller
-                .authorization
-                .check(caller.host().map(Arc::as_ref), &[Right::Write.topic(name, key)])
-                .is_ok();
+        let is_permitted = exchange.allows_any_key || caller.check(&[Right::Write.topic(name, key)]).is_ok();
         let leaves_topology =
             reply_queue(caller, message).is_some() || internal_queue(caller, message).is_some();
         if !is_permitted || leaves_topology || batch.steps >= STEPS_AT_ONCE {

@@ -123,7 +123,7 @@ pub(crate) fn find_queues(
     }
     let is_redundant = filter.is_some_and(|filter| filter.apply(&mut cells) && complete);
     let internal = internal_queue(caller, message).map(|queue| {
-        queue.accept_from(caller.id, (caller.own_actor(), caller.authorization.principal().cloned()))
+        queue.accept_from(caller.id, (caller.own_actor(), caller.authorization.subject().clone()))
     });
     // The internal queue has to hear of each message who sent it.
     let memo = routed.memo.filter(|_| complete && internal.is_none());
@@ -157,7 +157,7 @@ pub(super) fn internal_queue<'c>(caller: &'c Caller, message: &MessageView<'_>) 
 fn find_target_queue(name: &str, batch: &Batch<'_, '_>) -> Result<FoundQueues, Refusal> {
     if batch.caller.client.is_none() {
         batch.caller.permit(&[Right::Write.exchange("")])?;
-        batch.caller.check_reserved(&[Right::Write.queue(name)])?;
+        batch.caller.check_reserved(name)?;
     }
     let cell = batch
         .topology

@@ -2,9 +2,10 @@
 
 use super::super::administration::{permission, put_host, put_policy, put_user};
 use super::*;
-use crate::access::{Holder, Limit, Principal};
+use crate::access::{Holder, Limit};
 use crate::administration::{Command, Outcome, Permission, TopicPermission};
 use crate::model::decode;
+use crate::tests::administration::log_in;
 use crate::{Describer, Detail};
 use fairlead_auth::LoginFault;
 use std::io::IoSlice;
@@ -47,7 +48,7 @@ fn seen(opened: &Opened) -> String {
     let more = (
         broker.administration().topic_permissions(),
         broker.administration().limits(),
-        broker.administration().may_use(&Principal::named("ann"), &"/".into()),
+        broker.administration().may_connect("ann", "/"),
     );
     format!(
         "{:?} {users:?} {:?} {policies:?} {more:?}",
@@ -87,12 +88,9 @@ fn what_administrators_made_is_there_after_a_crash_and_no_password_is_on_the_dis
     let check = |disk: &Disk| {
         let opened = start(disk);
         assert_eq!(seen(&opened), before);
-        assert!(opened.broker.administration().log_in("ann", b"pa55word-of-ann", true).is_ok());
-        assert_eq!(
-            opened.broker.administration().log_in("ann", b"guest", true),
-            Err(LoginFault::WrongSecret)
-        );
-        assert!(opened.broker.administration().log_in("guest", b"guest", true).is_ok());
+        assert!(log_in(&opened.broker, "ann", "pa55word-of-ann").is_ok());
+        assert_eq!(log_in(&opened.broker, "ann", "guest"), Err(LoginFault::WrongSecret));
+        assert!(log_in(&opened.broker, "guest", "guest").is_ok());
     };
     check(&disk.crash(1));
     assert!(opened.broker.checkpoint().unwrap());
@@ -218,16 +216,14 @@ fn a_data_folder_of_format_2_opens_whole() {
     let hosts: Vec<_> =
         broker.administration().virtual_hosts().into_iter().map(|it| (it.name, it.description)).collect();
     assert_eq!(hosts, [("/".into(), String::new()), ("orders".into(), "of shops".to_owned())]);
-    let ann = broker.administration().log_in("ann", b"1", true).unwrap();
+    let ann = log_in(broker, "ann", "1").unwrap();
     assert_eq!(*ann.tags, ["monitoring".to_owned()]);
-    assert!(broker.administration().log_in("bob", b"test12", true).is_ok());
+    assert!(log_in(broker, "bob", "test12").is_ok());
     assert_eq!(broker.administration().users().len(), 2, "{:?}", broker.administration().users());
     let permission =
         Permission { configure: "^a".into(), read: String::new(), ..permission("orders", "ann") };
     assert_eq!(broker.administration().permissions(), [permission]);
-    let may_use = |user| {
-        ["/", "orders"].map(|vhost| broker.administration().may_use(&Principal::named(user), &vhost.into()))
-    };
+    let may_use = |user| ["/", "orders"].map(|vhost| broker.administration().may_connect(user, vhost));
     assert_eq!(may_use("ann"), [false, true], "permissions that were set hold");
     assert_eq!(may_use("bob"), [false, false], "his were taken away");
     administer(&opened, Command::DeletePermission { vhost: "orders".into(), user: "ann".into() });
@@ -251,9 +247,7 @@ fn a_user_of_format_2_who_never_had_a_permission_gets_explicit_ones() {
     let opened = open(&disk.killed());
     administer(&opened, put_host("later"));
     let administration = opened.broker.administration();
-    let may_use = || {
-        ["/", "orders", "later"].map(|vhost| administration.may_use(&Principal::named("cyd"), &vhost.into()))
-    };
+    let may_use = || ["/", "orders", "later"].map(|vhost| administration.may_connect("cyd", vhost));
     assert_eq!(may_use(), [true, true, false]);
     let listed = administration.permissions().into_iter().filter(|it| &*it.user == "cyd");
     assert_eq!(

@@ -28,7 +28,15 @@ export function limitFields(labels, limits = {}) {
         {},
         h('legend', {}, 'Limits'),
         fields(
-          names.map((name) => form.input(name, labels[name], { type: 'number', min: 0, placeholder: 'No limit' })),
+          names.map((name) =>
+            // Each limit is a request of its own, so a value that the broker would refuse must stop the whole form.
+            form.input(name, labels[name], {
+              type: 'number',
+              min: name === 'max-publish-rate' ? 1 : 0,
+              max: Number.MAX_SAFE_INTEGER,
+              placeholder: 'No limit',
+            }),
+          ),
         ),
       ),
     /** The requests for the limits that were changed. @param {string} url */

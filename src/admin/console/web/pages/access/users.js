@@ -30,7 +30,7 @@ const isOwn = (user) => user?.name === session.current?.user;
 
 /** @param {Api.User} [user] */
 export function editUser(user) {
-  const form = new Form({ name: user?.name ?? '', password: '', vhost: '' });
+  const form = new Form({ name: user?.name ?? '', password: '', vhost: '', close: '' });
   const { values } = form;
   const names = [...new Set([...TAGS.keys(), ...(user?.tags ?? [])])];
   const tags = new Form(Object.fromEntries(names.map((tag) => [tag, user?.tags.includes(tag) ? 'on' : ''])));
@@ -48,6 +48,7 @@ export function editUser(user) {
           ? 'Leave this empty to keep the password.'
           : 'Without a password, the user needs a certificate to log in.',
       }),
+      user && values.password && form.checkbox('close', 'Close its open connections, which otherwise keep working'),
       h(
         'fieldset',
         {},
@@ -65,6 +66,7 @@ export function editUser(user) {
       const change = put(path`users/${values.name}`, {
         password: values.password || (user ? undefined : ''),
         tags: names.filter((tag) => tags.values[tag]),
+        close_connections: Boolean(values.password && values.close),
       });
       const others = limits.requests(path`user-limits/${values.name}`);
       if (values.vhost) others.push(put(path`permissions/${values.vhost}/${values.name}`, FULL_ACCESS));
