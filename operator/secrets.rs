@@ -54,7 +54,8 @@ pub async fn ensure(
     };
     let mut missing = wanted["stringData"].clone();
     if let Some(missing) = missing.as_object_mut() {
-        missing.retain(|key, value| text(&there, key).as_deref() != value.as_str());
+        let stored = |key: &str| there.data.as_ref()?.get(key).map(|value| value.0.as_slice());
+        missing.retain(|key, value| stored(key) != value.as_str().map(str::as_bytes));
         if missing.is_empty() {
             return Ok(Password { text: password, version: there.resource_version(), is_new });
         }

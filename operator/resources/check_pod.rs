@@ -42,7 +42,7 @@ pub fn check_pod(cluster: &BrokerCluster, set: &Value) -> Value {
     let first_node = member_pod::file_path(&stateful_set::pod_name(&cluster.name_any(), 0));
     let mut arguments = vec!["check-config"];
     arguments.extend(member_pod::is_template_of(set).then_some(&*first_node));
-    arguments.extend(["/etc/fairlead/config", "/etc/fairlead/secrets"]);
+    arguments.extend(["/etc/fairlead/config", "/etc/fairlead/secrets", super::keys_secret::DIRECTORY]);
     arguments.extend((Stage::of_set(set) != Stage::Plain).then_some(link_tls::DIRECTORY));
     container["args"] = json!(arguments);
     container["resources"]["requests"] = json!({ "cpu": "1m", "memory": "8Mi" });

@@ -40,8 +40,8 @@ pub fn extend(spec: &mut Value, cluster: &BrokerCluster) {
         &mut container["ports"],
         [json!({ "name": "cluster", "containerPort": CLUSTER_PORT, "protocol": "TCP" })],
     );
-    container["env"] =
-        json!([{ "name": "POD", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } }]);
+    let pod = json!({ "name": "POD", "valueFrom": { "fieldRef": { "fieldPath": "metadata.name" } } });
+    append(&mut container["env"], [pod]);
     // Later files override earlier ones, and spec.config may override the timeouts of this file.
     if let Value::Array(arguments) = &mut container["args"] {
         arguments.splice(..0, [json!("--config"), json!(file_path("$(POD)"))]);

@@ -14,6 +14,7 @@ pub mod client_service;
 pub mod config_map;
 pub mod covers;
 pub mod disruption_budget;
+pub mod keys_secret;
 pub mod labels;
 pub mod link_certificate;
 pub mod link_secret;

@@ -1,6 +1,6 @@
 //! The PodMonitor `NAME`, which lets the Prometheus operator read the broker's metrics.
 
-use super::{labels, metadata};
+use super::{keys_secret, labels, metadata};
 use crate::crd::BrokerCluster;
 use kube::ResourceExt;
 use kube::core::{ApiResource, GroupVersionKind};
@@ -19,6 +19,11 @@ pub fn pod_monitor(cluster: &BrokerCluster, default_labels: &BTreeMap<String, St
     for (label, value) in default_labels.iter().chain(&cluster.spec.monitoring.labels) {
         metadata["labels"][label] = json!(value);
     }
+    let mut endpoint = json!({ "port": "http", "path": "/metrics" });
+    if !cluster.spec.tenants.is_empty() {
+        let token = json!({ "name": keys_secret::name(&name), "key": keys_secret::METRICS_TOKEN });
+        endpoint["authorization"] = json!({ "credentials": token });
+    }
     json!({
         "apiVersion": "monitoring.coreos.com/v1",
         "kind": "PodMonitor",
@@ -27,7 +32,7 @@ pub fn pod_monitor(cluster: &BrokerCluster, default_labels: &BTreeMap<String, St
             "selector": { "matchLabels": labels::selecting(&name) },
             // The dashboards and alerts tell BrokerClusters apart by this label.
             "podTargetLabels": ["app.kubernetes.io/instance"],
-            "podMetricsEndpoints": [{ "port": "http", "path": "/metrics" }],
+            "podMetricsEndpoints": [endpoint],
         },
     })
 }
@@ -43,5 +48,16 @@ mod tests {
         let defaults =
             [("release", "prometheus"), ("team", "all")].map(|(label, value)| (label.into(), value.into()));
         snapshot::check("pod_monitor", &pod_monitor(&cluster, &defaults.into()));
+    }
+
+    #[test]
+    fn with_tenants_prometheus_sends_the_token() {
+        let cluster =
+            snapshot::cluster(json!({ "tenants": [{ "namespaces": ["shop"], "vhosts": ["shop"] }] }));
+        let endpoint = &pod_monitor(&cluster, &BTreeMap::new())["spec"]["podMetricsEndpoints"][0];
+        assert_eq!(
+            endpoint["authorization"]["credentials"],
+            json!({ "name": "broker-keys", "key": "metrics-token" })
+        );
     }
 }

@@ -11,7 +11,16 @@ use std::path::Path;
 const FIELD: &str = "spec.podOverlay";
 const OURS: &str = "no value, because the broker depends on the operator's value";
 /// The names of the operator's volumes, including those that only a cluster or TLS needs.
-const VOLUMES: [&str; 7] = ["data", "config", "secrets", "tls", "cluster", "link", super::link_tls::VOLUME];
+const VOLUMES: [&str; 8] = [
+    "data",
+    "config",
+    "secrets",
+    "tls",
+    "cluster",
+    "link",
+    super::link_tls::VOLUME,
+    super::keys_secret::VOLUME,
+];
 /// The paths that a further mount must neither hide nor lie within.
 const PATHS: [&str; 8] = [
     "/usr/bin/fairlead",
@@ -148,7 +157,10 @@ mod tests {
         let template = checked(json!({ "spec": { "containers": [sidecar, broker] } })).unwrap();
         let containers = &template["spec"]["containers"];
         assert_eq!(texts(containers, "name").collect::<Vec<_>>(), ["broker", "proxy"]);
-        assert_eq!(texts(&containers[0]["env"], "name").collect::<Vec<_>>(), ["POD", "TZ"]);
+        assert_eq!(
+            texts(&containers[0]["env"], "name").collect::<Vec<_>>(),
+            ["FAIRLEAD_METRICS_TOKEN_FILE", "POD", "TZ"]
+        );
         assert_eq!(containers[0]["livenessProbe"]["httpGet"]["path"], "/health/live");
     }
 

@@ -7,8 +7,8 @@ use super::config_map::sha256;
 use super::covers::{covers, without_empty};
 use super::link_tls::Stage;
 use super::{
-    DATA_DIRECTORY, HTTP_PORT, TLS_FOLDER, admin_secret, config_map, labels, member_pod, metadata, overlay,
-    pod_security, pods_service, ports,
+    DATA_DIRECTORY, HTTP_PORT, TLS_FOLDER, admin_secret, config_map, keys_secret, labels, member_pod,
+    metadata, overlay, pod_security, pods_service, ports,
 };
 use crate::crd::{BrokerCluster, Protocol};
 use k8s_openapi::api::core::v1::Pod;
@@ -168,14 +168,19 @@ pub fn claim(cluster: &BrokerCluster) -> Value {
     if let Some(class) = &storage.class_name {
         spec["storageClassName"] = json!(class);
     }
-    // Argo CD can mistake an object with the label `instance` for one of its own that has left the repository.
-    let annotations = json!({
-        "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
-        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
-    });
+    let annotations = unowned_annotations();
     let metadata =
         json!({ "name": DATA, "labels": labels::of(&cluster.name_any()), "annotations": annotations });
     json!({ "metadata": metadata, "spec": spec })
+}
+
+/// The annotations of an object that outlives its BrokerCluster. Argo CD can mistake an object with the label `instance`
+/// for one of its own that has left the repository.
+pub fn unowned_annotations() -> Value {
+    json!({
+        "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+    })
 }
 
 fn template(cluster: &BrokerCluster, image: &str) -> Value {
@@ -204,6 +209,7 @@ fn template(cluster: &BrokerCluster, image: &str) -> Value {
                         "items": [{ "key": admin_secret::FILE, "path": admin_secret::FILE }],
                     },
                 },
+                { "name": keys_secret::VOLUME, "secret": { "secretName": keys_secret::name(&name) } },
             ],
         },
     })
@@ -238,11 +244,13 @@ pub fn protocols(pod: &Pod) -> BTreeSet<Protocol> {
 
 fn container(cluster: &BrokerCluster, image: &str) -> Value {
     let port = |(name, port)| json!({ "name": name, "containerPort": port, "protocol": "TCP" });
+    let token_file = format!("{}/{}", keys_secret::DIRECTORY, keys_secret::METRICS_TOKEN);
     json!({
         "name": CONTAINER,
         "image": image,
         "imagePullPolicy": cluster.spec.image_pull_policy,
-        "args": ["--config", "/etc/fairlead/config", "--config", "/etc/fairlead/secrets"],
+        "args": ["--config", "/etc/fairlead/config", "--config", "/etc/fairlead/secrets", "--config", keys_secret::DIRECTORY],
+        "env": [{ "name": "FAIRLEAD_METRICS_TOKEN_FILE", "value": token_file }],
         "ports": ports(cluster).map(port).collect::<Value>(),
         "resources": cluster.spec.resources,
         // Reading a long journal takes time.
@@ -261,6 +269,7 @@ fn container(cluster: &BrokerCluster, image: &str) -> Value {
             { "name": "config", "mountPath": "/etc/fairlead/config", "readOnly": true },
             { "name": "secrets", "mountPath": "/etc/fairlead/secrets", "readOnly": true },
             { "name": DATA, "mountPath": DATA_DIRECTORY },
+            { "name": keys_secret::VOLUME, "mountPath": keys_secret::DIRECTORY, "readOnly": true },
         ],
     })
 }

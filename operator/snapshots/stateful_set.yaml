@@ -3,7 +3,7 @@ kind: StatefulSet
 metadata:
   annotations:
     fairlead.dev/asked-of-pod: 1bb74f59223196853a9afc35d3076afdd7046ceb8868a3648406f164385eeaa8
-    fairlead.dev/template-version: 010863d558
+    fairlead.dev/template-version: 5518cbfa32
   labels:
     app.kubernetes.io/component: broker
     app.kubernetes.io/instance: broker
@@ -46,6 +46,11 @@ spec:
         - /etc/fairlead/config
         - --config
         - /etc/fairlead/secrets
+        - --config
+        - /etc/fairlead/operator-keys
+        env:
+        - name: FAIRLEAD_METRICS_TOKEN_FILE
+          value: /etc/fairlead/operator-keys/metrics-token
         image: example.org/fairlead:1
         imagePullPolicy: IfNotPresent
         livenessProbe:
@@ -95,6 +100,9 @@ spec:
           readOnly: true
         - mountPath: /var/lib/fairlead
           name: data
+        - mountPath: /etc/fairlead/operator-keys
+          name: operator-keys
+          readOnly: true
       enableServiceLinks: false
       imagePullSecrets: []
       nodeSelector: {}
@@ -119,6 +127,9 @@ spec:
           - key: users.yaml
             path: users.yaml
           secretName: broker-admin
+      - name: operator-keys
+        secret:
+          secretName: broker-keys
   volumeClaimTemplates:
   - metadata:
       annotations:

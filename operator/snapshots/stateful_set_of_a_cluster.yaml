@@ -3,7 +3,7 @@ kind: StatefulSet
 metadata:
   annotations:
     fairlead.dev/asked-of-pod: 032b27da21996ba2eed313f155e8c3b250ef695a1e4d3487c98d0137386c1398
-    fairlead.dev/template-version: 3561758bb3
+    fairlead.dev/template-version: 1b54e6a0f0
   labels:
     app.kubernetes.io/component: broker
     app.kubernetes.io/instance: broker
@@ -66,7 +66,11 @@ spec:
         - /etc/fairlead/config
         - --config
         - /etc/fairlead/secrets
+        - --config
+        - /etc/fairlead/operator-keys
         env:
+        - name: FAIRLEAD_METRICS_TOKEN_FILE
+          value: /etc/fairlead/operator-keys/metrics-token
         - name: POD
           valueFrom:
             fieldRef:
@@ -123,6 +127,9 @@ spec:
           readOnly: true
         - mountPath: /var/lib/fairlead
           name: data
+        - mountPath: /etc/fairlead/operator-keys
+          name: operator-keys
+          readOnly: true
         - mountPath: /etc/fairlead/cluster
           name: cluster
           readOnly: true
@@ -153,6 +160,9 @@ spec:
           - key: users.yaml
             path: users.yaml
           secretName: broker-admin
+      - name: operator-keys
+        secret:
+          secretName: broker-keys
       - configMap:
           name: broker-cluster
         name: cluster

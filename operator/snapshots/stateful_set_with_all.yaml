@@ -3,7 +3,7 @@ kind: StatefulSet
 metadata:
   annotations:
     fairlead.dev/asked-of-pod: 6a14a1a8e2dc22bf927bece80d8e30463bef275f71b3595fedd5cfbfeb873a6c
-    fairlead.dev/template-version: 0161bb462d
+    fairlead.dev/template-version: 76d4a00270
   labels:
     app.kubernetes.io/component: broker
     app.kubernetes.io/instance: broker
@@ -46,6 +46,11 @@ spec:
         - /etc/fairlead/config
         - --config
         - /etc/fairlead/secrets
+        - --config
+        - /etc/fairlead/operator-keys
+        env:
+        - name: FAIRLEAD_METRICS_TOKEN_FILE
+          value: /etc/fairlead/operator-keys/metrics-token
         image: example.org/fairlead:1
         imagePullPolicy: Always
         livenessProbe:
@@ -92,6 +97,9 @@ spec:
           readOnly: true
         - mountPath: /var/lib/fairlead
           name: data
+        - mountPath: /etc/fairlead/operator-keys
+          name: operator-keys
+          readOnly: true
       enableServiceLinks: false
       imagePullSecrets:
       - name: registry
@@ -123,6 +131,9 @@ spec:
           - key: users.yaml
             path: users.yaml
           secretName: broker-admin
+      - name: operator-keys
+        secret:
+          secretName: broker-keys
   volumeClaimTemplates:
   - metadata:
       annotations:

@@ -8,7 +8,9 @@ use crate::controllers::common::apply::{apply_over, find, kind, patch};
 use crate::controllers::pods;
 use crate::crd::{BrokerCluster, BrokerClusterStatus};
 use crate::error::Error;
-use crate::resources::{admin_secret, config_map, member_pod, pod_overlay, quantity, stateful_set};
+use crate::resources::{
+    admin_secret, config_map, keys_secret, member_pod, pod_overlay, quantity, stateful_set,
+};
 use crate::secrets;
 use crate::tls::Certificates;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -54,10 +56,7 @@ pub async fn write(
     // First of all, so that a broker that runs is not replaced by one that waits for its Secret.
     let tls = certificates(client, cluster, cluster.spec.tls_secret()).await?;
     diagnosis::check_authority(cluster, tls.as_ref(), findings);
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
-    let wanted = |password: &str| admin_secret::admin_secret(cluster, password);
-    let password = secrets::ensure(&secrets, &admin_secret::name(&name), &name, wanted).await?;
-    let users = admin_secret::users_yaml(cluster, &password.text)?;
+    let users = write_secrets(client, cluster).await?;
     let files = |broker_yaml: &str| {
         [WantedFile::new(config_map::FILE, broker_yaml), WantedFile::new(admin_secret::FILE, &users)]
     };
@@ -113,6 +112,17 @@ pub async fn write(
     preflight::clean_up(client, cluster).await?;
 
     Ok(Files { files: files(&broker_yaml), fault, is_held: false, tls })
+}
+
+/// Writes the Secrets that every pod mounts, and returns the file with the operator's user.
+async fn write_secrets(client: &Client, cluster: &BrokerCluster) -> Result<String, Error> {
+    let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace().unwrap_or_default());
+    let name = cluster.name_any();
+    secrets::ensure(&secrets, &keys_secret::name(&name), &name, |key| keys_secret::keys_secret(cluster, key))
+        .await?;
+    let wanted = |password: &str| admin_secret::admin_secret(cluster, password);
+    let password = secrets::ensure(&secrets, &admin_secret::name(&name), &name, wanted).await?;
+    admin_secret::users_yaml(cluster, &password.text)
 }
 
 /// Writes into the status which pod template the StatefulSet has, and which one a restart would bring.

@@ -221,7 +221,7 @@ async fn tls_replaces_the_pod_only_when_its_secret_and_configuration_are_there()
     fixture.reconcile().await;
     assert!(config_map::has_tls(&fixture.file()) && !fixture.file().contains("plain_without_tls"));
     let template = fixture.object(SET)["spec"]["template"].take();
-    assert_eq!(template["spec"]["containers"][0]["volumeMounts"][3]["mountPath"], "/etc/fairlead/tls");
+    assert_eq!(template["spec"]["containers"][0]["volumeMounts"][4]["mountPath"], "/etc/fairlead/tls");
     assert_eq!(stateful_set::tls_secret(&serde_json::from_value(template).unwrap()), Some("pair"));
     assert_eq!(fixture.object("/api/v1/namespaces/shop/services/broker")["spec"]["ports"][2]["port"], 5671);
     let status = fixture.object(CLUSTER)["status"].take();
