@@ -1,6 +1,7 @@
 //! Brings the stored users and definitions into line with the configuration.
 
 use super::StartError;
+use super::reload::MOST_LINES;
 use crate::config::Config;
 use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
@@ -52,22 +53,32 @@ pub(super) fn update_first_user(
     Ok(())
 }
 
-/// Deletes the stored access that the configuration hides or has left behind, once a node has joined its cluster. Otherwise
-/// a later change of the file would bring back an earlier password, permission or bridge.
-pub(super) fn retire_users(broker: &Arc<Broker>, bridges: &Arc<Bridges>) {
-    let (broker, bridges) = (Arc::clone(broker), Arc::clone(bridges));
+/// Deletes the stored users that the configuration hides, once a node has joined its cluster. Otherwise a later change of
+/// the file would bring back an earlier password and earlier tags.
+///
+/// A name that is missing from the file keeps its permissions, because the file may be wrong, or older than that of other
+/// nodes.
+pub(super) fn delete_hidden_users(broker: &Arc<Broker>) {
+    let broker = Arc::clone(broker);
     tokio::spawn(async move {
         broker.joined().await;
-        for user in broker.administration().retired_users(&bridges.definitions().owners()) {
+        for user in broker.administration().hidden_users() {
             match broker.administration().administer(Command::RetireUser { name: user.clone() }, None).await {
                 Ok(_) => {
                     tracing::info!(target: "audit", audit = "change", user, "stored user replaced by the configuration")
                 }
                 Err(fault) => tracing::warn!(
                     user,
-                    "the configuration hides stored access, which could not be deleted: {fault}"
+                    "the configuration hides a stored user, which could not be deleted: {fault}"
                 ),
             }
+        }
+        for (vhost, user) in broker.administration().unused_permissions().iter().take(MOST_LINES) {
+            tracing::warn!(
+                user = &**user,
+                vhost = &**vhost,
+                "a stored permission has no user, and applies again if the configuration lists that name"
+            );
         }
     });
 }

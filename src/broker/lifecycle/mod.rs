@@ -290,7 +290,7 @@ async fn serve(
     if cluster.is_none() {
         definitions::import((&config.definitions, config.skip_unchanged_definitions), (broker, bridges), "")?;
     }
-    definitions::retire_users(broker, bridges);
+    definitions::delete_hidden_users(broker);
     warn_if_open(config);
     config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));

@@ -149,7 +149,7 @@ impl<'a> CurrentConfig<'a> {
             return Err(ReloadError::Emptied(Arc::clone(&file.name)));
         }
         let mut settings = translate::settings(&new);
-        if self.config.users_given && settings.authentication.built_in_guest {
+        if self.config.users_given && !new.users_given {
             return Err(ReloadError::UsersGone);
         }
         // The other keys that replace guest, `definitions` and `first_user`, wait for a restart.
@@ -179,7 +179,7 @@ impl<'a> CurrentConfig<'a> {
         self.status.set_message_size(translate::message_size(&new));
         self.status.set_retained_limits(translate::retained_limits(&new));
         self.trust.send_replace(translate::trust(&new));
-        super::definitions::retire_users(&service.broker, &service.bridges);
+        super::definitions::delete_hidden_users(&service.broker);
         let known = self.config.warnings();
         new.warnings().difference(&known).take(MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
         let lines = Config::difference(&self.config, &new);

@@ -82,38 +82,38 @@ def test_a_guest_that_a_list_of_users_has_removed_never_returns(start):
     assert broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 401
 
 
-def test_a_name_that_returns_to_the_configuration_gets_no_earlier_permission_or_bridge(start):
+def test_one_start_with_a_wrong_list_of_users_loses_no_permission_or_bridge(start):
     broker = start(users=[user("ann", tags=["policymaker"])])
     broker.permit("ann")
+    for queue in ("source", "target"):
+        broker.admin("PUT", "queues", "/", queue, durable=True)
     assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann"))[0] == 201
-    # A start without the list, as for a look at a backup, deletes nothing.
-    broker.settings["users"] = broker.restart_without_users()
-    broker.reload()
-    until(lambda: broker.request("GET", "/api/whoami", headers=basic("ann"))[0] == 200, "the reload")
-    assert [it["user"] for it in broker.admin("GET", "permissions")] == ["ann"]
     ann = broker.settings["users"].pop()
-    broker.reload()
-    broker.logged("stored user replaced by the configuration", user="ann")
+    broker.configure(broker.as_yaml())
+    broker.restart(signal.SIGTERM)
+    broker.logged("a stored permission has no user", user="ann", vhost="/")
     broker.settings["users"].append(ann)
-    broker.configure(broker.as_yaml())
-    broker.restart(signal.SIGTERM)
-    assert broker.admin("GET", "permissions") == []
-    broker.permit("ann")
-    until(lambda: "was deleted" in str(broker.admin("GET", "bridges", "/", "b").get("error")), "the bridge's error")
-    assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann"))[0] == 204
-    until(lambda: "was deleted" not in str(broker.admin("GET", "bridges", "/", "b").get("error")), "the new owner")
-
-
-def test_permissions_in_the_configuration_delete_the_stored_ones(start):
-    broker = start(users=[user("ann")])
-    broker.permit("ann")
-    broker.settings["users"][1]["permissions"] = []
     broker.reload()
-    broker.logged("stored user replaced by the configuration", user="ann")
-    del broker.settings["users"][1]["permissions"]
+    until(lambda: broker.admin("GET", "bridges", "/", "b")["state"] == "running", "the bridge's start")
+    assert [it["user"] for it in broker.admin("GET", "permissions")] == ["ann"]
+
+
+def test_a_reload_keeps_the_list_of_users_also_beside_definitions(start, tmp_path):
+    (file := tmp_path / "definitions.json").write_text('{"queues": []}')
+    broker = start(definitions=file)
+    del broker.settings["users"]
+    broker.reload()
+    broker.logged("configuration not reloaded")
+    assert broker.admin("GET", "whoami")["name"] == "admin"
+
+
+def test_a_configured_administrator_without_a_password_does_not_replace_the_last_one(start):
+    broker = start()
+    broker.add_user("root", tags="administrator")
+    broker.settings["users"] = [{"name": "certificate", "passwordless": True, "tags": ["administrator"]}]
     broker.configure(broker.as_yaml())
     broker.restart(signal.SIGTERM)
-    assert broker.admin("GET", "permissions") == []
+    assert broker.request("DELETE", api("users", "root"), headers=basic("root"))[0] == 400
 
 
 def test_an_imported_bridge_keeps_the_permissions_of_its_user(start):
@@ -126,10 +126,14 @@ def test_an_imported_bridge_keeps_the_permissions_of_its_user(start):
     old.add_user("fired", tags="policymaker")
     for queue in ("source", "target"):
         old.admin("PUT", "queues", "/", queue)
-    status, report = new.request("POST", "/api/definitions?start_bridges=true", old.admin("GET", "definitions"), basic("admin"))
+    export = old.admin("GET", "definitions")
+    assert "bridge 'fired' in virtual host '/', whose owner has no access" in export["incomplete"]
+    status, report = new.request("POST", "/api/definitions?start_bridges=true", export, basic("admin"))
     assert status == 200 and [it.split("'")[1] for it in report["left_out"] if "fairlead_owner" in it] == ["fired"]
     until(lambda: "is refused" in str(new.admin("GET", "bridges", "/", "tenant").get("error")), "the refusal")
     until(lambda: new.admin("GET", "bridges", "/", "plain")["state"] == "running", "the administrator's bridge")
+    new.admin("DELETE", "users", "tenant")
+    assert "bridge 'tenant' in virtual host '/'" in new.admin("POST", "definitions", **export)["changed"]
 
 
 def test_a_withdrawn_topic_ends_a_stomp_subscription(broker, name):

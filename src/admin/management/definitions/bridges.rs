@@ -44,12 +44,18 @@ impl BridgeImport<'_> {
             let (value, named_owner) = (fields.json("value"), fields.text(OWNER)?);
             rules.reserve(REPORT_BYTES)?;
             let subject = format!("{} '{:.255}' in virtual host '{:.255}'", component.name(), key.1, key.0);
-            let may_overwrite = rules.overwrite_bridge(&subject, &format!("{} {value}", self.start));
+            let definition = format!("{} {value}{}", self.start, named_owner.as_deref().unwrap_or_default());
+            let may_overwrite = rules.overwrite_bridge(&subject, &definition);
             let start = if self.start { Start::Now } else { Start::Later };
             let prepared = self.owner_of(named_owner.as_deref()).and_then(|owner| {
                 let proposal =
                     Proposal { component, key, value: value.clone(), owner, start, is_durable: true };
-                self.bridges.definitions().prepare(proposal)
+                let mut prepared = self.bridges.definitions().prepare(proposal)?;
+                // The importer takes over no bridge that is otherwise unchanged, but a named owner does.
+                if prepared.outcome == Outcome::Adopted && named_owner.is_some() && !self.dry_run {
+                    prepared.outcome = Outcome::Changed;
+                }
+                Ok(prepared)
             });
             let prepared = prepared.map_err(Error::Invalid);
             match prepared.and_then(|prepared| self.store(prepared, may_overwrite, report)) {
@@ -109,6 +115,10 @@ pub(super) fn export(
         let masked = all.iter().filter(|it| it.is_masked).map(|it| &it.key);
         export.incomplete.extend(masked.map(|(vhost, name)| {
             format!("the password of {} '{name}' in virtual host '{vhost}'", component.name())
+        }));
+        let ownerless = all.iter().filter(|it| it.restricted_to.as_deref() == Some("")).map(|it| &it.key);
+        export.incomplete.extend(ownerless.map(|(vhost, name)| {
+            format!("{} '{name}' in virtual host '{vhost}', whose owner has no access", component.name())
         }));
         let exported = all.into_iter().map(|it| ExportedParameter {
             fairlead_owner: it.restricted_to.as_deref().map(str::to_owned),

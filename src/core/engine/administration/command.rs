@@ -43,7 +43,7 @@ pub enum Command {
         /// The user's name.
         name: String,
     },
-    /// Delete what is stored under a name that the configuration has taken over or given up.
+    /// Delete the password and the tags of a stored user that the configuration hides.
     RetireUser {
         /// The user's name.
         name: String,

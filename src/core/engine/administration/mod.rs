@@ -215,11 +215,18 @@ impl Administration {
         listings::virtual_hosts(self.services())
     }
 
-    /// The names that [`Command::RetireUser`] is due for. `owners` are those of the bridges.
-    pub fn retired_users(&self, owners: &[Owner]) -> Vec<String> {
+    /// The stored users that the configuration hides. [`Command::RetireUser`] deletes such a one.
+    pub fn hidden_users(&self) -> Vec<String> {
         let (settings, state) = (self.services().settings(), self.services().metadata().load());
-        let names = Directory { settings: &settings, state: &state }.retired_names(owners);
-        names.into_iter().map(ToString::to_string).collect()
+        let directory = Directory { settings: &settings, state: &state };
+        state.users.keys().filter(|name| directory.is_hidden(name)).map(ToString::to_string).collect()
+    }
+
+    /// The virtual hosts and names of the stored permissions whose user is not defined.
+    pub fn unused_permissions(&self) -> Vec<(Arc<str>, Arc<str>)> {
+        let (settings, state) = (self.services().settings(), self.services().metadata().load());
+        let directory = Directory { settings: &settings, state: &state };
+        state.permissions.keys().filter(|(_, user)| !directory.has_user(user)).cloned().collect()
     }
 
     /// The current user of this name, as the owner of a bridge.

@@ -111,7 +111,7 @@ impl User {
         !self.built_in || (settings.authentication.built_in_guest && !self.is_mark())
     }
 
-    /// Whether this is no user, and only holds the id for a configured user of its name.
+    /// Whether this is only the mark of a user that the configuration has replaced.
     pub(crate) fn is_mark(&self) -> bool {
         self.built_in && self.verifiers.is_none()
     }

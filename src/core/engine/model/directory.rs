@@ -1,9 +1,8 @@
 //! The broker's own users at one moment: those of the configuration, the stored ones, and the built-in guest.
 
-use super::{ADMINISTRATOR, AdministeredState, Holder, Login, Owner, Settings, TopicPermission, UserId};
+use super::{ADMINISTRATOR, AdministeredState, Holder, Login, Settings, TopicPermission, UserId};
 use fairlead_auth::rights::Rights;
-use fairlead_auth::{GUEST, folded_name};
-use std::collections::BTreeSet;
+use fairlead_auth::{GUEST, PasswordHash, Secret, folded_name};
 use std::sync::Arc;
 
 /// The patterns for configure, write and read, and the topic permissions.
@@ -39,8 +38,7 @@ impl<'a> Directory<'a> {
             let has_key = self.settings.access.permissions.contains_key(name);
             let is_unrestricted = !has_key && (name == GUEST || is_administrator(&user.tags));
             let is_self_contained = has_key || is_unrestricted;
-            let id = self.configured_id(name);
-            return Some(Member { id, tags: &user.tags, is_unrestricted, is_self_contained });
+            return Some(Member { id: 0, tags: &user.tags, is_unrestricted, is_self_contained });
         }
         let guest = Member { id: 0, tags: &[], is_unrestricted: name == GUEST, is_self_contained: false };
         match self.state.user(self.settings, name) {
@@ -53,39 +51,11 @@ impl<'a> Directory<'a> {
         }
     }
 
-    /// The id that a configured user of this name has, or would have.
-    fn configured_id(self, name: &str) -> UserId {
-        self.state.users.get(name).filter(|user| user.is_mark()).map_or(0, |mark| mark.id)
-    }
-
     /// Whether the configuration hides a stored user or the built-in guest.
     pub(crate) fn is_hidden(self, name: &str) -> bool {
         let is_configured = self.settings.authentication.users.contains_key(name);
         let stored = self.state.users.get(name).filter(|user| !user.is_mark());
         stored.is_some_and(|user| is_configured || !user.exists(self.settings))
-    }
-
-    /// Whether a name is missing from the configured users, and no stored user has it. A configuration without any user
-    /// proves nothing, because it may only serve to inspect a restored backup.
-    pub(crate) fn has_left(self, name: &str) -> bool {
-        !self.settings.authentication.users.is_empty() && !self.has_user(name)
-    }
-
-    /// Whether the stored permissions of a name apply to nobody.
-    pub(crate) fn ignores_permissions(self, name: &str) -> bool {
-        self.has_left(name) || self.settings.access.permissions.contains_key(name)
-    }
-
-    /// The names under which access is stored that nobody can see or use, and that a later configuration would revive.
-    /// `owners` are those of the bridges.
-    pub(crate) fn retired_names(self, owners: &'a [Owner]) -> BTreeSet<&'a Arc<str>> {
-        let hidden = self.state.users.keys().filter(|name| self.is_hidden(name));
-        let permitted = self.state.permissions.keys().map(|(_, user)| user);
-        let owning = owners.iter().filter_map(|owner| {
-            let name = owner.name().filter(|name| self.has_left(name))?;
-            (*owner == Owner::user(Arc::clone(name), self.configured_id(name))).then_some(name)
-        });
-        hidden.chain(permitted.filter(|name| self.ignores_permissions(name))).chain(owning).collect()
     }
 
     /// The user that has logged in, unless it was deleted. A later user of the same name is another one.
@@ -116,10 +86,10 @@ impl<'a> Directory<'a> {
         let configured = &self.settings.authentication.users;
         let rank = |name: &str| {
             self.member(name).filter(|member| is_administrator(member.tags))?;
-            Some(
-                configured.contains_key(name)
-                    || self.state.users.get(name).is_some_and(|it| it.has_password()),
-            )
+            Some(match configured.get(name) {
+                Some(user) => user.secret != Secret::Hash(PasswordHash::OF_NOTHING),
+                None => self.state.users.get(name).is_some_and(|user| user.has_password()),
+            })
         };
         let mut names = configured.keys().map(String::as_str).chain(self.state.users.keys().map(|it| &**it));
         let own = rank(name);

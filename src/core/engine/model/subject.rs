@@ -12,10 +12,9 @@ use std::sync::Arc;
 /// The name of a client of the Unix socket, in the audit log and as an [`Owner`].
 pub const SOCKET_USER: &str = "(socket)";
 
-/// Distinguishes a user from earlier ones of the same name. It is a time in nanoseconds: that of a stored user's creation,
-/// or that at which a configured user's name last left the configuration.
+/// Distinguishes a stored user from earlier ones of the same name. It is the time of its creation, in nanoseconds.
 ///
-/// Other configured users, the built-in guest and users that were created before cluster format 17 have the id 0.
+/// Configured users, the built-in guest and users that were created before cluster format 17 have the id 0.
 pub type UserId = u64;
 
 /// The party whose rights decide a request.

@@ -181,13 +181,6 @@ impl Definitions {
         record.secrets.open(self.settings.load().key.as_ref(), &context(component, key))
     }
 
-    /// The owners of all definitions.
-    #[must_use]
-    pub fn owners(&self) -> Vec<Owner> {
-        let records = Component::ALL.into_iter().flat_map(|component| self.records(component).into_values());
-        records.map(|(record, _)| record.owner).collect()
-    }
-
     /// The definition with its secrets.
     pub(super) fn reveal(&self, component: Component, key: &Key, record: &Record) -> Result<Json, String> {
         Ok(secrets::reveal(&record.value, &self.secrets_of(component, key, record)?))

@@ -148,21 +148,13 @@ pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
     Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
 }
 
-/// See [`Directory::retired_names`](crate::model::Directory::retired_names). Topic permissions and limits stay, because
-/// they only restrict.
+/// The stored permissions stay, because they apply to a configured user for which the file has none.
 pub(super) fn retire(view: View<'_>, name: &str) -> (Outcome, Vec<AdministeredChange>) {
-    let directory = view.directory();
-    // The mark has the id of the next configured user of this name.
-    let id = directory.has_left(name).then_some(view.new_user).or(directory.is_hidden(name).then_some(0));
-    let mark = id.map(|id| Arc::new(User { built_in: true, restricted: true, id, ..User::default() }));
-    let mark = mark.filter(|mark| view.state.users.get(name) != Some(mark));
-    let permissions = view.state.permissions.keys();
-    let changes: Vec<_> = permissions
-        .filter(|(_, user)| **user == *name && directory.ignores_permissions(name))
-        .map(|(host, user)| AdministeredChange::NoPermission(Arc::clone(host), Arc::clone(user)))
-        .chain(mark.map(|mark| AdministeredChange::User(name.into(), mark)))
-        .collect();
-    (if changes.is_empty() { Outcome::Unchanged } else { DELETED }, changes)
+    if !view.directory().is_hidden(name) {
+        return (Outcome::Unchanged, Vec::new());
+    }
+    let mark = User { built_in: true, restricted: true, ..User::default() };
+    (DELETED, vec![AdministeredChange::User(name.into(), Arc::new(mark))])
 }
 
 fn check_permissions_not_configured(view: View<'_>, user: &str) -> Result<(), Fault> {
