@@ -89,7 +89,7 @@ def by_amqp_1_0(broker, name, secret, action):
 def by_mqtt(broker, name, secret, action):
     with Mqtt(broker.port) as client:
         try:
-            if client.connect("device", user=name, password=secret).reason:
+            if client.connect(f"{name}-{action}", user=name, password=secret).reason:
                 return False
             return (client.publish("key") if action == "publish" else client.subscribe("key")[0]) < 0x80
         except Closed:
