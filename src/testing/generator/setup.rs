@@ -1,6 +1,5 @@
 //! Starts the brokers of a plan, and creates its users, exchanges and queues.
 
-use crate::bug::Bug;
 use crate::client::Task;
 use crate::model::{Certainty, QueueState};
 use crate::oracle::service;
@@ -58,9 +57,7 @@ impl World {
             self.demand(0, &format!("PUT /api/users/{name}"), &user)?;
         }
         self.demand(0, "PUT /api/permissions/%2F/admin", ALL_PERMISSIONS)?;
-        let read = if Bug::EmptyPatternMatches.is_planted() { ".*" } else { "" };
-        let of_writer = json!({"configure": "", "write": ".*", "read": read});
-        self.demand(0, "PUT /api/permissions/%2F/writer", &of_writer.to_string())?;
+        self.demand(0, "PUT /api/permissions/%2F/writer", r#"{"configure": "", "write": ".*", "read": ""}"#)?;
         self.demand(0, "PUT /api/permissions/%2F/reader", r#"{"configure": "", "write": "", "read": ".*"}"#)
             .map(drop)
     }

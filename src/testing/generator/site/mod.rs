@@ -9,6 +9,7 @@ mod node;
 mod real;
 mod simulated;
 
+use crate::bug::Bug;
 use crate::client::Socket;
 use crate::plan::{Fault, MIB, Plan, User};
 use crate::report::Checked;
@@ -89,7 +90,8 @@ impl Target {
 /// The defaults, apart from the plan's limits and users. `address` gives the address of a node's cluster port.
 fn configuration(plan: &Plan, node: usize, address: impl Fn(usize) -> String) -> Value {
     let (password, read) = (User::PASSWORD, json!([{"vhost": "/", "read": ".*"}]));
-    let write = json!([{"vhost": "/", "write": ".*"}]);
+    let read_of_writer = if Bug::EmptyPatternMatches.is_planted() { ".*" } else { "" };
+    let write = json!([{"vhost": "/", "write": ".*", "read": read_of_writer}]);
     let other = json!([{"vhost": "other", "configure": ".*", "write": ".*", "read": ".*"}]);
     let mut configuration = json!({
         "topology": {"vhosts": [{"name": "other"}]},
