@@ -290,9 +290,14 @@ impl Model {
     pub fn end_run(&mut self) {
         self.is_drained = true;
         for commit in std::mem::take(&mut self.commits) {
+            // A single broker delivers a commit's messages while it syncs them.
+            let is_synced = |it: &Delivery| {
+                !self.has_crashed
+                    || self.faults.iter().all(|fault| fault.start > it.at + TOLERANCE || fault.end <= it.at)
+            };
             // A queue may dead-letter a message that it refuses.
             let is_stored = |entry: &Entry| {
-                !entry.deliveries.is_empty() && !self.queues[entry.queue].dead_letters_refusals()
+                entry.deliveries.iter().any(is_synced) && !self.queues[entry.queue].dead_letters_refusals()
             };
             if commit.iter().any(|number| self.messages[*number].entries.iter().any(is_stored)) {
                 commit.iter().for_each(|number| self.messages[*number].accept(Status::Confirmed));

@@ -35,6 +35,7 @@ fn expect(model: &Model, queue: usize, now: u64) -> RangeInclusive<u64> {
     let (reasons, state) = (Reasons::new(model, queue, now), &model.queues[queue]);
     let (mut least, mut most, mut fitting, mut is_plain) =
         (0, 0, 0, model.all_consumers(queue).next().is_none());
+    let is_limited = state.has("x-max-length") || state.has("x-max-length-bytes");
     for (number, message, entry) in model.entries(queue) {
         let is_open = model.connections[message.connection].uncommitted.binary_search(&number).is_ok();
         let is_waiting = now + TOLERANCE < message.sent_at + message.delay;
@@ -50,6 +51,8 @@ fn expect(model: &Model, queue: usize, now: u64) -> RangeInclusive<u64> {
             && !entry.is_consumed()
             && reasons.absence(message, entry).or(reasons.discard(number, message, entry)).is_none();
         match reasons.death(message, entry, now) {
+            // A delayed exchange keeps what a full queue refuses.
+            None if is_there && message.is_held() && is_limited => fitting += 1,
             None if is_there => least += 1,
             Some(Reasons::LENGTH_LIMIT) if is_there => fitting += 1,
             _ => is_plain = false,

@@ -88,7 +88,9 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     let is_repeated = model.connections[message.connection].profile.publishing == Publishing::ExactlyOnce
         && message.confirmed_at.is_none_or(|at| deliveries[0].at < at)
         && !state.queue.has_qos_2;
-    if (has_moved || is_repeated) && !model.is_undisturbed() {
+    // MQTT flags only a repeated packet, and a backup cannot know the packets that were sent after it.
+    let is_restored = state.queue.role == Role::Session && entry.excuse == Some(Entry::AFTER_BACKUP);
+    if (has_moved || is_repeated || is_restored) && !model.is_undisturbed() {
         return Ok(());
     }
     let unflagged =
@@ -242,7 +244,9 @@ fn check_queue(model: &Model, queue: usize, now: u64) -> Losses {
         losses.counted += u64::from(message.status == Status::Confirmed && !may_wait);
         match explain(&chain, (number, message, entry)) {
             Ok((position, reason)) => {
-                let is_by_limit = position == 0 && matches!(reason, "expired" | Reasons::LENGTH_LIMIT);
+                // A preview does not count what expires by its own time to live.
+                let has_expired = reason == "expired" && chain[0].state.has("x-message-ttl");
+                let is_by_limit = position == 0 && (has_expired || reason == Reasons::LENGTH_LIMIT);
                 // A lower length limit counts the unacknowledged messages too.
                 let is_announced = (reason == Reasons::LENGTH_LIMIT
                     && entry.deliveries.iter().all(|it| it.outcome == Outcome::Held))

@@ -183,6 +183,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
         && world.plan.clients.iter().any(transacts);
     let delay = delay.max(if may_be_in_doubt { RESOLVED_AFTER } else { 0 });
     let (end, mut drained_since, mut discarded_at) = (world.now() + RECOVERY, None, None);
+    let mut delivered_at = world.now();
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());
         let listed: Vec<Value> = world.get(world.healthy_node(), QUEUES)?;
@@ -193,7 +194,12 @@ pub fn check_recovery(world: &mut World) -> Checked {
         let findings = truth::findings(world)?;
         // An operator first follows the advice of an alarm, which is to start consumers.
         close_leaking_connections(world, truth::has(&findings, "memory_alarm"));
-        if is_drained && truth::has(&findings, "disk_alarm") {
+        if deliveries != world.deliveries() {
+            delivered_at = world.now();
+        }
+        // Dead letters may wait for the space that only a purge frees.
+        let is_stuck = world.now() > delivered_at + RECOVERY / 2;
+        if (is_drained || is_stuck) && truth::has(&findings, "disk_alarm") {
             drains.iter().try_for_each(|drain| drain.discard_what_stays(world))?;
             purge_delayed_exchange(world)?;
             discarded_at.get_or_insert(world.now());
