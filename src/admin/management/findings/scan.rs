@@ -24,6 +24,8 @@ use std::sync::Arc;
 
 /// The number of queues that a finding names.
 const LARGEST: usize = 5;
+/// What a delayed message or a waiting dead letter counts as among them. A queue reports only the number of those.
+const WAITING_MESSAGE_BYTES: u64 = 4096;
 
 type Key = (Arc<str>, Arc<str>);
 
@@ -231,6 +233,7 @@ impl Scan {
         let mut with_routes = Vec::new();
         // Other nodes may have counted for long. This node's counts are news, such as what has expired at startup.
         let is_old = self.count == 0 && !outages.nodes.is_empty();
+        let has_alarm = state.source.not_ready().iter().any(|it| it.reason.ends_with("_alarm"));
         for record in topology.queues() {
             let Some(report) = report(record.name()) else { continue };
             let object = || Object::new("queue", vhost, record.name());
@@ -253,7 +256,7 @@ impl Scan {
                 self.queues.insert(record.id(), (self.count, History::starting_with(&now)));
             } else if now != (Figures { consumers: now.consumers, ..Figures::default() }) {
                 let mut purpose = routes.purpose(record);
-                purpose.has_reported_obstacle |= defect.is_some() || !outages.is_empty();
+                purpose.has_reported_obstacle |= defect.is_some() || !outages.is_empty() || has_alarm;
                 symptoms.extend(self.compare(
                     (record.id(), &report),
                     purpose,
@@ -280,8 +283,9 @@ impl Scan {
     }
 
     fn note_size(&mut self, report: &QueueReport) {
-        if report.runs_here && report.bytes > 0 {
-            for (largest, size) in self.largest.iter_mut().zip([report.memory, report.bytes]) {
+        let bytes = report.bytes + (report.delayed + report.leaving) * WAITING_MESSAGE_BYTES;
+        if report.runs_here && bytes > 0 {
+            for (largest, size) in self.largest.iter_mut().zip([report.memory, bytes]) {
                 let queue = Object::new("queue", &report.vhost, &report.name);
                 largest.insert(largest.partition_point(|(other, _)| *other >= size), (size, queue));
                 largest.truncate(LARGEST);
