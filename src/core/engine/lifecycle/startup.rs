@@ -47,12 +47,13 @@ impl Startup<'_> {
         let (Some(store), Some(pager)) = (self.0.store(), self.0.queues().pager()) else { return };
         let now = self.0.clock().now();
         let hosts = self.0.hosts().load().clone();
+        let mut equal = crate::store::EqualMessages::default();
         let mut found_queues = Vec::new();
         for host in hosts.values() {
             for record in host.topology().queues() {
                 let Some(queue) = queues.remove(&record.id()) else { continue };
                 let cell = self.register_recovered(store, queue, record.effective_limits(), host, now);
-                let unreadable = pager.load_needed_messages(&cell, now);
+                let unreadable = pager.load_needed_messages(&cell, &mut equal, now);
                 found_queues.push((cell, Arc::clone(record.settings()), unreadable));
             }
         }

@@ -18,6 +18,7 @@
 mod checkpoints;
 mod compaction;
 pub(crate) mod damage;
+mod equal_messages;
 mod figures;
 pub(crate) mod group;
 mod group_commit;
@@ -36,6 +37,7 @@ mod unsynced;
 mod waiting_for_disk;
 
 pub(crate) use checkpoints::Maintenance;
+pub(crate) use equal_messages::EqualMessages;
 pub use figures::{Distribution, JournalReport};
 pub(crate) use live_state::{LiveState, ReplicaVisitor};
 pub(crate) use queue_log::Log;

@@ -75,6 +75,7 @@ pub use discipline::Discipline;
 pub use discipline::fair::{FairKey, FairKeys};
 pub use entries::contents::Contents;
 pub use entries::lookup::cursor::{Ahead, Cursor, EntryState, Seen};
+pub use entries::packed::is_worth_sharing;
 pub use entries::pages::level_set::LevelSet;
 pub use entries::pages::{PagePlace, ReleasedPages, SpilledPart, StoredPage};
 pub use entries::saved::{SavedEntry, SavedMessage};

@@ -11,11 +11,14 @@ use crate::queue::cell::{LockedQueue, QueueCell};
 use crate::queue::scratch::Scratch;
 use crate::runtime::counters::Counter;
 use crate::runtime::{Charge, run_blocking};
+use crate::store::EqualMessages;
 use crate::store::{Condition, Page, Store};
 use fairlead_kernel::Sequence;
 use fairlead_kernel::Time;
 use fairlead_kernel::command::{DropReason, push_sequence};
 use fairlead_kernel::effect::{Fetch, Slot};
+use fairlead_kernel::message::{Message, MessageView};
+use fairlead_kernel::queue::is_worth_sharing;
 use parking_lot::{Condvar, Mutex};
 use postponed::{Obstacle, Read};
 use std::collections::VecDeque;
@@ -296,7 +299,12 @@ impl Pager<'_> {
 
     /// Give a recovered queue its messages, if it cannot work without them. It takes no other step yet.
     /// Returns the messages that cannot be read.
-    pub(crate) fn load_needed_messages(&self, cell: &Arc<QueueCell>, now: Time) -> Vec<Fetch> {
+    pub(crate) fn load_needed_messages(
+        &self,
+        cell: &Arc<QueueCell>,
+        equal: &mut EqualMessages,
+        now: Time,
+    ) -> Vec<Fetch> {
         let all: Vec<Fetch> = cell.with_log(|queue, _| {
             if !queue.discipline().needs_messages() {
                 return Vec::new();
@@ -308,8 +316,13 @@ impl Pager<'_> {
             return all;
         }
         self.store.read_messages((cell.host.name(), &cell.name), &all, |messages| {
+            let mut share = |it: &MessageView<'_>| is_worth_sharing(it).then(|| equal.share(it.to_shared()));
+            let shared: Vec<_> = messages.iter().map(|(_, message)| share(message)).collect();
+            let messages: Vec<_> = (messages.iter().zip(&shared))
+                .map(|((sequence, read), shared)| (*sequence, shared.as_ref().map_or(*read, Message::view)))
+                .collect();
             Scratch::with(|scratch| {
-                cell.enter(self.queues, scratch, now, |q| q.queue.restore_messages(messages))
+                cell.enter(self.queues, scratch, now, |q| q.queue.restore_messages(&messages))
             });
         })
     }

@@ -1,25 +1,19 @@
 //! Reads the messages of the transactions that recovery has found open.
 
-use crate::model::encode_named;
+use crate::store::EqualMessages;
 use crate::store::records::message::StoredMessage;
 use fairlead_journal::{Journal, Position, ReadError};
 use fairlead_kernel::command::RecordedEntry;
-use fairlead_kernel::message::Message;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Each queue has its own record of a message. The queues shared one copy in memory before the restart, and must do
-/// so again, because only that copy was counted against the memory limit.
 pub(crate) struct PartReader<'a> {
     journal: &'a Journal,
-    /// The messages that were read, by the hash of their contents.
-    messages: HashMap<u64, Vec<Arc<Message>>>,
+    messages: EqualMessages,
 }
 
 impl<'a> PartReader<'a> {
     pub(crate) fn new(journal: &'a Journal) -> Self {
-        PartReader { journal, messages: HashMap::new() }
+        PartReader { journal, messages: EqualMessages::default() }
     }
 
     /// The entries at these positions. They are read in ascending order, because most lie close together.
@@ -33,21 +27,9 @@ impl<'a> PartReader<'a> {
                 let stored = StoredMessage::decode(&payload).ok_or(ReadError::NotFound(position))?;
                 let body = stored.read_body(|position| journal.read(position))?;
                 let entry = RecordedEntry::from(&stored.entry(&body));
-                Ok((position.0, RecordedEntry { message: self.share(entry.message), ..entry }))
+                Ok((position.0, RecordedEntry { message: self.messages.share(entry.message), ..entry }))
             }));
         });
         entries.into_iter().collect()
-    }
-
-    /// An equal message that was read before, or else this one.
-    fn share(&mut self, message: Arc<Message>) -> Arc<Message> {
-        let mut hasher = DefaultHasher::new();
-        let Message { publisher, exchange, routing_key, head, body, overlay, .. } = &*message;
-        (publisher, exchange, routing_key, head, body, overlay.as_ref().map(encode_named)).hash(&mut hasher);
-        let candidates = self.messages.entry(hasher.finish()).or_default();
-        candidates.iter().find(|it| **it == message).cloned().unwrap_or_else(|| {
-            candidates.push(Arc::clone(&message));
-            message
-        })
     }
 }

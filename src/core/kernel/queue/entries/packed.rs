@@ -58,6 +58,12 @@ pub(crate) fn lengths(message: &MessageView<'_>) -> Option<Lengths> {
     Some(Lengths((body as u32) << 16 | head as u32))
 }
 
+/// Whether queues that are given this message as a shared one keep it that way, instead of copying it.
+#[must_use]
+pub fn is_worth_sharing(message: &MessageView<'_>) -> bool {
+    message.body.len() > LARGEST_SHARED_BODY || lengths(message).is_none()
+}
+
 /// Packed messages with their labels. A message is identified by its offset.
 #[derive(Debug, Default)]
 pub(crate) struct PackedMessages {

@@ -79,12 +79,13 @@ impl LedQueues {
     /// are flagged.
     pub(super) fn take_over(&mut self, scope: Scope<'_>, state: &GroupState, is_exact: bool) {
         let (services, now) = (&scope.node.services, scope.now);
-        let queues = services.queues();
+        let (queues, mut equal) = (services.queues(), crate::store::EqualMessages::default());
         for (cell, stored) in self.cells.iter().filter_map(|(id, cell)| Some((cell, state.queues.get(id)?))) {
             if let Some(pager) =
                 queues.pager().filter(|_| cell.with_log(|queue, _| queue.discipline().needs_messages()))
             {
-                pager.continue_without(cell, &run_blocking(|| pager.load_needed_messages(cell, now)), now);
+                let unread = run_blocking(|| pager.load_needed_messages(cell, &mut equal, now));
+                pager.continue_without(cell, &unread, now);
             }
             if stored.is_emptying {
                 queues.emptying_queues().insert(EmptyingQueue {
