@@ -112,3 +112,28 @@ def test_no_node_imports_a_deleted_user_again(members, tmp_path):
     c3.restart(signal.SIGTERM)
     together(*nodes)
     assert [it["name"] for it in c3.api.get("users")] == ["guest"]
+
+
+def test_a_node_with_an_older_list_of_users_takes_no_permission_away(nodes):
+    def restart(node, password):
+        node.settings["users"][1:] = [{"name": "ann", "password": password}] if password else []
+        node.restart(signal.SIGTERM)
+        together(*nodes)
+
+    def permitted():
+        return [it["user"] for it in c1.api.get("permissions")]
+
+    c1, c2, c3 = nodes
+    for node in nodes:
+        restart(node, "first")
+    c1.api.put("permissions/%2F/ann", configure=".*", write=".*", read=".*")
+    restart(c3, None)
+    # The others change the password while one node lacks the name.
+    for node in nodes:
+        restart(node, "secret")
+    assert permitted() == ["ann"]
+    connect_as_ann(c3).close()
+    for node in nodes:
+        restart(node, None)
+    restart(c2, "another")
+    until(lambda: "ann" not in [it["user"] for it in c2.api.get("permissions")], "the end of the permission")

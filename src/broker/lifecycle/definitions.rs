@@ -1,13 +1,11 @@
-//! Brings the stored users and definitions into line with the configuration.
+//! Imports the first user and the definitions file of the configuration.
 
 use super::StartError;
-use super::reload::MOST_LINES;
+use super::users::UserList;
 use crate::config::Config;
 use fairlead_bridge::Bridges;
 use fairlead_engine::Broker;
-use fairlead_engine::administration::Command;
-use fairlead_engine::auth::GUEST;
-use fairlead_management::{DefinitionsError, check_definitions, delete_default_guest, import_at_start};
+use fairlead_management::{DefinitionsError, check_definitions, import_at_start};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,19 +29,11 @@ pub(super) fn check(file: &Path) -> Result<Vec<String>, StartError> {
     with_file(file, || check_definitions(file))
 }
 
-/// Creates the configured first user, if that is due. A list of users replaces the default one of an earlier start.
-pub(super) fn update_first_user(
+/// Creates the configured first user, if that is due.
+pub(super) fn create_first_user(
     config: &Config,
     (broker, bridges): (&Broker, &Bridges),
 ) -> Result<(), StartError> {
-    let is_replaced = config.is_drop_in
-        && config.users_given
-        && config.first_user.as_ref().is_none_or(|it| it.name() != GUEST);
-    if is_replaced
-        && delete_default_guest(broker.administration()).map_err(|it| StartError::FirstUser(Box::new(it)))?
-    {
-        tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users");
-    }
     let Some(user) = &config.first_user else { return Ok(()) };
     let created =
         fairlead_management::create_first_user(broker.administration(), bridges, &user.definitions());
@@ -53,42 +43,14 @@ pub(super) fn update_first_user(
     Ok(())
 }
 
-/// Deletes the stored users that the configuration hides, once a node has joined its cluster. Otherwise a later change of
-/// the file would bring back an earlier password and earlier tags.
-///
-/// A name that is missing from the file keeps its permissions, because the file may be wrong, or older than that of other
-/// nodes.
-pub(super) fn delete_hidden_users(broker: &Arc<Broker>) {
-    let broker = Arc::clone(broker);
-    tokio::spawn(async move {
-        broker.joined().await;
-        for user in broker.administration().hidden_users() {
-            match broker.administration().administer(Command::RetireUser { name: user.clone() }, None).await {
-                Ok(_) => {
-                    tracing::info!(target: "audit", audit = "change", user, "stored user replaced by the configuration")
-                }
-                Err(fault) => tracing::warn!(
-                    user,
-                    "the configuration hides a stored user, which could not be deleted: {fault}"
-                ),
-            }
-        }
-        for (vhost, user) in broker.administration().unused_permissions().iter().take(MOST_LINES) {
-            tracing::warn!(
-                user = &**user,
-                vhost = &**vhost,
-                "a stored permission has no user, and applies again if the configuration lists that name"
-            );
-        }
-    });
-}
-
 /// Imports the file before clients come, and then lets the recovered queues act. `node` is empty for a single broker.
 pub(super) fn import(
     (file, skips_unchanged): (&Path, bool),
     (broker, bridges): (&Broker, &Bridges),
-    node: &str,
+    (node, users): (&str, &UserList),
 ) -> Result<(), StartError> {
+    // The file may give permissions to a name that another user had before.
+    users.retire_earlier_users();
     with_file(file, || {
         let imported = import_at_start(broker.administration(), bridges, file, node, skips_unchanged)?;
         broker.definitions_applied();
@@ -113,18 +75,20 @@ pub(super) fn import(
             tracing::warn!(what, "an item in the definitions is not supported and was not applied");
         }
         Ok(())
-    })
+    })?;
+    users.delete_default_guest();
+    Ok(())
 }
 
 /// The same on a node, once it has joined. The majority may be away for a while, so a failure is not the end.
 pub(super) async fn import_when_joined(
     (file, skips_unchanged): (PathBuf, bool),
     (broker, bridges): (Arc<Broker>, Arc<Bridges>),
-    node: String,
+    (node, users): (String, UserList),
 ) {
     loop {
         broker.joined().await;
-        match block_in_place(|| import((&file, skips_unchanged), (&broker, &bridges), &node)) {
+        match block_in_place(|| import((&file, skips_unchanged), (&broker, &bridges), (&node, &users))) {
             Ok(()) => return,
             Err(error) => tracing::error!("{error}; the node is not ready and will retry the import"),
         }

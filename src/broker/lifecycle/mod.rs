@@ -37,6 +37,7 @@ mod signals;
 mod storage;
 mod time_slice;
 mod translate;
+mod users;
 
 use crate::cluster::{Credentials, SetupError};
 use crate::config::{Config, Overrides};
@@ -71,6 +72,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
 use tokio::time::timeout;
+use users::UserList;
 
 /// Why the broker did not start.
 #[derive(Debug, thiserror::Error)]
@@ -285,12 +287,15 @@ async fn serve(
     mut signals: Signals,
 ) -> Result<(), StartError> {
     let config = current.config();
-    let cluster = node.map(|node| node.finish_start(config, broker, bridges));
-    definitions::update_first_user(config, (broker, bridges))?;
+    let users = UserList::of(config, broker);
+    let (cluster, import) = node.map(|node| node.finish_start(config, (broker, bridges), &users)).unzip();
+    definitions::create_first_user(config, (broker, bridges))?;
     if cluster.is_none() {
-        definitions::import((&config.definitions, config.skip_unchanged_definitions), (broker, bridges), "")?;
+        let file = (&*config.definitions, config.skip_unchanged_definitions);
+        definitions::import(file, (broker, bridges), ("", &users))?;
     }
-    definitions::delete_hidden_users(broker);
+    current.applying_users = Some(users.apply_after(import));
+    let config = current.config();
     warn_if_open(config);
     config.warnings().iter().take(reload::MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
     broker.set_token_verifier(Arc::<Keys>::clone(&current.keys));

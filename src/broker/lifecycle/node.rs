@@ -160,9 +160,9 @@ impl RunningNode {
     pub fn finish_start(
         &self,
         config: &Config,
-        broker: &Arc<Broker>,
-        bridges: &Arc<Bridges>,
-    ) -> Arc<Cluster> {
+        (broker, bridges): (&Arc<Broker>, &Arc<Bridges>),
+        users: &super::users::UserList,
+    ) -> (Arc<Cluster>, tokio::task::JoinHandle<()>) {
         let lists_all_nodes = config.cluster.as_ref().is_some_and(|cluster| cluster.lists_all_nodes);
         let cluster = Arc::new(Cluster::new(
             self.node.clone(),
@@ -173,14 +173,14 @@ impl RunningNode {
         let import = super::definitions::import_when_joined(
             (config.definitions.clone(), config.skip_unchanged_definitions),
             (Arc::clone(broker), Arc::clone(bridges)),
-            self.node.status().name,
+            (self.node.status().name, users.clone()),
         );
         let starting = Arc::clone(&cluster);
-        tokio::spawn(async move {
+        let import = tokio::spawn(async move {
             import.await;
             starting.finish_start();
         });
-        cluster
+        (cluster, import)
     }
 
     /// Leaves the cluster, and waits for the threads of the log.

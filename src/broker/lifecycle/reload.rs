@@ -59,6 +59,8 @@ pub struct CurrentConfig<'a> {
     watch: FileWatch,
     node: Option<Node>,
     pub(super) keys: Arc<Keys>,
+    /// The task that applies the latest list of users to the stored ones.
+    pub(super) applying_users: Option<tokio::task::JoinHandle<()>>,
 }
 
 impl<'a> CurrentConfig<'a> {
@@ -85,6 +87,7 @@ impl<'a> CurrentConfig<'a> {
             watch,
             node,
             keys: Arc::new(keys),
+            applying_users: None,
         }
     }
 
@@ -179,7 +182,8 @@ impl<'a> CurrentConfig<'a> {
         self.status.set_message_size(translate::message_size(&new));
         self.status.set_retained_limits(translate::retained_limits(&new));
         self.trust.send_replace(translate::trust(&new));
-        super::definitions::delete_hidden_users(&service.broker);
+        let users = super::users::UserList::of(&new, &service.broker);
+        self.applying_users = Some(users.apply_after(self.applying_users.take()));
         let known = self.config.warnings();
         new.warnings().difference(&known).take(MOST_LINES).for_each(|warning| tracing::warn!("{warning}"));
         let lines = Config::difference(&self.config, &new);

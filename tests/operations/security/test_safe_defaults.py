@@ -7,6 +7,8 @@ import subprocess
 import time
 
 import pytest
+from proton.reactor import DurableSubscription
+from proton.utils import BlockingConnection, ConnectionClosed
 
 from operations.security.broker import ALL, PASSWORD, api, basic, bearer, user
 from operations.security.faces import DONE, PROTOCOLS, Amqp091, outcome, round_trip
@@ -98,6 +100,71 @@ def test_one_start_with_a_wrong_list_of_users_loses_no_permission_or_bridge(star
     assert [it["user"] for it in broker.admin("GET", "permissions")] == ["ann"]
 
 
+@pytest.mark.parametrize("how", ["reload", "restart"])
+def test_a_name_that_returns_with_another_password_is_another_user(start, how):
+    def apply():
+        if how == "reload":
+            broker.reload()
+        else:
+            broker.configure(broker.as_yaml())
+            broker.restart(signal.SIGTERM)
+
+    def permitted():
+        return [it["user"] for it in broker.admin("GET", "permissions")]
+
+    broker = start(users=[user("ann", tags=["administrator"])])
+    broker.permit("ann")
+    for queue in ("source", "target"):
+        broker.admin("PUT", "queues", "/", queue, durable=True)
+    assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann"))[0] == 201
+    broker.settings["users"][-1]["password"] = "rotated"
+    apply()
+    until(lambda: broker.request("GET", "/api/whoami", headers=basic("ann", "rotated"))[0] == 200, "the password")
+    assert permitted() == ["ann"]
+    ann = broker.settings["users"].pop()
+    apply()
+    broker.logged("a stored permission has no user", user="ann", vhost="/")
+    broker.settings["users"].append(ann | {"password": "another"})
+    apply()
+    broker.logged("a name has returned with another password", user="ann")
+    assert permitted() == []
+    until(lambda: "was deleted" in str(broker.admin("GET", "bridges", "/", "b").get("error")), "the bridge's error")
+    broker.permit("ann")
+    assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann", "another"))[0] in (201, 204)
+    broker.restart(signal.SIGTERM)
+    until(lambda: broker.admin("GET", "bridges", "/", "b")["state"] == "running", "the new user's bridge")
+    assert permitted() == ["ann"]
+
+
+@pytest.mark.parametrize("keeps_file", [True, False])
+def test_a_list_of_users_deletes_the_default_guest_of_a_definitions_file(start, tmp_path, keeps_file):
+    def status():
+        return broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0]
+
+    guest = {"name": "guest", "password": "guest", "tags": ["administrator"]}
+    (file := tmp_path / "definitions.json").write_text(json.dumps({"users": [guest]}))
+    broker = start()
+    broker.settings["definitions"] = str(file)
+    users = broker.restart_without_users()
+    assert status() == 200
+    broker.settings["users"] = users
+    if not keeps_file:
+        del broker.settings["definitions"]
+    broker.configure(broker.as_yaml())
+    for _ in range(2):
+        broker.restart(signal.SIGTERM)
+        assert status() == 401
+    broker.admin("PUT", "users", "guest", password="guest", tags="management")
+    broker.restart(signal.SIGTERM)
+    assert status() == 200
+
+
+def test_a_user_with_the_name_of_the_socket_has_none_of_its_rights(node):
+    ctl(node, "users", "set", "(socket)", "--password", "secret", "--tags", "administrator")
+    ctl(node, "users", "delete", "guest")
+    assert Client(node, "(socket):secret").request("DELETE", "users/(socket)")[0] == 400
+
+
 def test_a_reload_keeps_the_list_of_users_also_beside_definitions(start, tmp_path):
     (file := tmp_path / "definitions.json").write_text('{"queues": []}')
     broker = start(definitions=file)
@@ -136,14 +203,41 @@ def test_an_imported_bridge_keeps_the_permissions_of_its_user(start):
     assert "bridge 'tenant' in virtual host '/'" in new.admin("POST", "definitions", **export)["changed"]
 
 
-def test_a_withdrawn_topic_ends_a_stomp_subscription(broker, name):
+@pytest.mark.parametrize("headers", [{}, {"durable": "true", "auto-delete": "false"}, {"x-queue-name": "named"}])
+def test_a_withdrawn_topic_ends_a_stomp_subscription(broker, name, headers):
     broker.add_user(name)
     with socket.create_connection(("127.0.0.1", broker.port), TIMEOUT) as stream:
         client = Stomp(stream).greet(headers={"login": name, "passcode": PASSWORD})
         client.expect("CONNECTED")
-        client.post("SUBSCRIBE", {"destination": "/topic/secret.#", "id": "0", "receipt": "1"}).expect("RECEIPT")
+        client.post("SUBSCRIBE", {"destination": "/topic/secret.#", "id": name, "receipt": "1"} | headers)
+        client.expect("RECEIPT")
         broker.admin("PUT", "topic-permissions", "/", name, exchange="amq.topic", write=".*", read="^own")
         client.error("secret")
+
+
+@pytest.mark.parametrize("face", PROTOCOLS)
+def test_a_withdrawn_topic_ends_an_exclusive_queue_without_a_consumer(broker, connect, name, face):
+    broker.add_user(name)
+    client = connect(face, broker, name)
+    if face is Amqp091:
+        client.channel.queue_declare(name, exclusive=True)
+    else:
+        client.command("queue_declare", queue=name, exclusive=True, auto_delete=True)
+    client.bind("amq.topic", name, "secret.#")
+    broker.admin("PUT", "topic-permissions", "/", name, exchange="amq.topic", write=".*", read="^own")
+    assert client.await_close() == face.CLOSED
+
+
+def test_a_withdrawn_topic_ends_a_durable_subscription_of_amqp_1_0(broker, name):
+    broker.add_user(name)
+    connection = BlockingConnection(f"127.0.0.1:{broker.port}", user=name, password=PASSWORD, timeout=TIMEOUT)
+    try:
+        receiver = connection.create_receiver("/exchanges/amq.topic/secret.x", name=name, options=DurableSubscription())
+        broker.admin("PUT", "topic-permissions", "/", name, exchange="amq.topic", write=".*", read="^own")
+        with pytest.raises(ConnectionClosed, match="secret"):
+            receiver.receive(TIMEOUT)
+    finally:
+        connection.close()
 
 
 def test_a_token_cannot_close_the_connections_of_the_user_with_its_name(start, issuer):

@@ -100,7 +100,8 @@ impl Caller {
     }
 
     pub(crate) fn actor(&self) -> Actor {
-        Actor { peer: self.peer, local: self.local, user: self.subject.name() }
+        let is_socket = matches!(self.subject, Subject::Socket);
+        Actor { peer: self.peer, local: self.local, user: self.subject.name(), is_socket }
     }
 
     /// Checks what the caller has asked for. A refusal is audited.

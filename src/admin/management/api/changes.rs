@@ -192,9 +192,9 @@ impl Subject {
             Command::PutVirtualHost { name, .. } | Command::DeleteVirtualHost { name } => {
                 subject(Thing::VirtualHost, None, name)
             }
-            Command::PutUser { name, .. } | Command::DeleteUser { name } | Command::RetireUser { name } => {
-                subject(Thing::User, None, name)
-            }
+            Command::PutUser { name, .. }
+            | Command::DeleteUser { name }
+            | Command::RetireUser { name, .. } => subject(Thing::User, None, name),
             Command::PutPermission(permission) => {
                 subject(Thing::Permission, Some(&permission.vhost), &permission.user)
             }

@@ -147,7 +147,7 @@ pub fn create_first_user(
     Ok(is_due)
 }
 
-/// Deletes a first user `guest` that still has its default password. Returns whether there was one.
+/// Deletes a `guest` with the default password that was imported at startup. Returns whether there was one.
 ///
 /// # Errors
 /// The change cannot be stored.

@@ -23,6 +23,8 @@ use std::sync::Arc;
 
 /// The beginning of the topic of every importer's annotations.
 const TOPICS: &str = "definitions/";
+/// The topic for the digests of the entries whose `guest` was deleted. One that an administrator creates later must stay.
+const DELETED_GUESTS: &str = "deleted guests/";
 /// The name of the digest of the whole file.
 const WHOLE_FILE: &str = "file";
 /// Marks a history that has digests for limits of -1. A stored history can lack them.
@@ -186,17 +188,23 @@ pub(super) fn has_imported(administration: &Administration, node: &str) -> bool 
     !administration.annotations(&topic_of(node)).is_empty()
 }
 
-/// Deletes `guest` if it was the first user and still has the password `guest`. Returns whether it has.
+/// Deletes `guest` if an import at startup has created it, and its password is `guest`. Returns whether it has.
 pub(super) fn delete_default_guest(administration: &Administration) -> Result<bool, Fault> {
     let name = format!("password of {GUEST}");
-    let record = administration.annotations(&topic_of(FIRST_USER)).into_keys().find(|key| *key.name == name);
-    let is_default = administration.users().iter().any(|user| *user.name == *GUEST && !user.of_configuration)
+    let marks: Vec<_> = (administration.annotations(TOPICS).into_iter())
+        .filter(|(key, _)| *key.name == name)
+        .map(|(key, digest)| AnnotationKey { topic: DELETED_GUESTS.into(), name: digest, ..key })
+        .filter(|mark| administration.annotation(mark).is_none())
+        .map(|mark| (mark, Some(Arc::default())))
+        .collect();
+    let is_default = !marks.is_empty()
+        && administration.users().iter().any(|user| *user.name == *GUEST && !user.of_configuration)
         && administration.has_secret(GUEST, &Secret::Password(GUEST.into()));
-    let Some(record) = record.filter(|_| is_default) else { return Ok(false) };
-    administer(administration, Command::DeleteUser { name: GUEST.to_owned() }, None)?;
-    // A user of that name whom an administrator creates later must stay.
-    administer(administration, Command::Annotate(vec![(record, None)]), None)?;
-    Ok(true)
+    if is_default {
+        administer(administration, Command::DeleteUser { name: GUEST.to_owned() }, None)?;
+        administer(administration, Command::Annotate(marks), None)?;
+    }
+    Ok(is_default)
 }
 
 pub(super) fn import(

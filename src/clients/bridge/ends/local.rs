@@ -106,7 +106,7 @@ impl LocalEnd {
         max_message_size: u64,
     ) -> Result<LocalEnd, Failure> {
         let nowhere = SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), 0);
-        let actor = Actor { peer: nowhere, local: nowhere, user: Arc::clone(&user.name) };
+        let actor = Actor { peer: nowhere, local: nowhere, user: Arc::clone(&user.name), is_socket: false };
         let incarnation = broker.bridging().incarnation();
         let mut connection = broker
             .administration()

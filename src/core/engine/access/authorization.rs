@@ -11,9 +11,17 @@ use crate::topology::VirtualHost;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
 use fairlead_kernel::refusal::Resource;
-use fairlead_kernel::settings::Reservation;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
+
+/// What a connection keeps using of a queue, and must therefore stay permitted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Use {
+    /// It consumes from the queue.
+    Messages,
+    /// The queue is its own or serves its subscription, so the bindings are its choice of topics.
+    Bindings,
+}
 
 /// What a connection may do.
 #[derive(Clone, Debug)]
@@ -153,14 +161,13 @@ impl Authorization {
         !self.is_revoked
     }
 
-    /// Looks up the rights again, and returns whether they have changed. `consumed` names the queues that the
-    /// connection must still be allowed to read, with their [subscriptions](check_subscriptions). The error is the
-    /// reason to close the connection.
+    /// Looks up the rights again, and returns whether they have changed. They must still permit the connection's `uses`.
+    /// The error is the reason to close the connection.
     pub(crate) fn renew<'q>(
         &mut self,
         access: &AccessControl,
         host: &VirtualHost,
-        consumed: impl Iterator<Item = &'q str>,
+        uses: impl Iterator<Item = (Use, &'q str)>,
         now: Time,
     ) -> Result<bool, String> {
         access.check_validity(&self.subject, now)?;
@@ -176,10 +183,12 @@ impl Authorization {
         if Arc::ptr_eq(&rights, &self.rights) {
             return Ok(false);
         }
-        for queue in consumed {
-            check(&rights, None, &[self.with_alias(Right::Read.queue(queue))])
-                .and_then(|()| check_subscriptions((&self.rights, &rights), host, queue))
-                .map_err(|refusal| refusal.to_string())?;
+        for (kind, queue) in uses {
+            match kind {
+                Use::Messages => check(&rights, None, &[self.with_alias(Right::Read.queue(queue))]),
+                Use::Bindings => check_bindings((&self.rights, &rights), host, queue),
+            }
+            .map_err(|refusal| refusal.to_string())?;
         }
         self.rights = rights;
         Ok(true)
@@ -203,21 +212,17 @@ impl Authorization {
     }
 }
 
-/// Checks that a change of rights withdraws no binding of an exclusive queue, or of one that stores subscriptions. Such a
-/// queue only serves its client's choice of topics, so topic permissions are what restricts that client.
-fn check_subscriptions(
+/// Checks that a change of rights withdraws no binding of a queue.
+fn check_bindings(
     (before, after): (&Rights, &Rights),
     host: &VirtualHost,
     queue: &str,
 ) -> Result<(), Refusal> {
-    let topology = host.topology();
-    let is_own = topology.queue(queue).map(|it| it.settings()).is_some_and(|settings| {
-        settings.exclusive.is_some() || settings.reservation == Some(Reservation::Subscription)
-    });
     // A backend would get one request for each subscription of each client.
-    if after.are_asked() || !is_own {
+    if after.are_asked() {
         return Ok(());
     }
+    let topology = host.topology();
     topology
         .bindings_of(queue)
         .filter(|binding| topology.exchange(binding.source()).is_some_and(|it| !it.settings().internal))

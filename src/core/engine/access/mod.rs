@@ -22,7 +22,7 @@ mod quota;
 pub(crate) mod reserved;
 mod validity;
 
-pub(crate) use authorization::Authorization;
+pub(crate) use authorization::{Authorization, Use};
 pub(crate) use logins::{Logins, is_password};
 pub(crate) use quota::Quota;
 

@@ -47,6 +47,8 @@ pub enum Command {
     RetireUser {
         /// The user's name.
         name: String,
+        /// Whether the name was an earlier configured user's. That one's permissions, limits, bridges and wills then end.
+        is_name_reused: bool,
     },
     /// Set a user's permissions in a virtual host.
     PutPermission(Permission),

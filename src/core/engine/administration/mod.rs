@@ -10,6 +10,7 @@
 //! - `reload`: the declarations of the configuration file
 //! - `check`, `fault`: validation and errors
 //! - `http_access`: logins, sessions and permission checks
+//! - `listed_users`: which names of the configuration belong to another user than before
 //! - `listings`: what exists
 
 use crate::store::await_with_recorded_position;
@@ -20,6 +21,7 @@ mod commit;
 mod decide;
 mod fault;
 mod http_access;
+mod listed_users;
 mod listings;
 mod reload;
 mod topology_request;
@@ -33,6 +35,7 @@ pub use command::{Command, Replaces};
 pub(crate) use commit::{Decide, JournalLog, MetadataLog};
 pub use decide::annotations::{BRIDGE_TOPICS, MAX_BRIDGE_BYTES};
 pub use fault::{Fault, Thing};
+pub(crate) use listed_users::LISTED_USERS;
 pub use listings::{PolicyReport, ReachedLimit, UserReport, VirtualHostReport};
 pub(crate) use reload::Configuration;
 pub use reload::SettingsError;
@@ -41,8 +44,7 @@ pub use trial::Trial;
 use crate::administration::decide::View;
 use crate::administration::decide::users::{Credentials, has_secret};
 use crate::administration::topology_request::TopologyRequest;
-use crate::model::{DeclaredAccess, Holder, Limit, SOCKET_USER, Settings, Subject};
-use crate::model::{Directory, Owner};
+use crate::model::{DeclaredAccess, Holder, Limit, Owner, Settings, Subject};
 use crate::runtime::events::Actor;
 use crate::services::Services;
 use crate::session::{Connection, Sessions};
@@ -215,25 +217,16 @@ impl Administration {
         listings::virtual_hosts(self.services())
     }
 
-    /// The stored users that the configuration hides. [`Command::RetireUser`] deletes such a one.
-    pub fn hidden_users(&self) -> Vec<String> {
-        let (settings, state) = (self.services().settings(), self.services().metadata().load());
-        let directory = Directory { settings: &settings, state: &state };
-        state.users.keys().filter(|name| directory.is_hidden(name)).map(ToString::to_string).collect()
-    }
-
     /// The virtual hosts and names of the stored permissions whose user is not defined.
     pub fn unused_permissions(&self) -> Vec<(Arc<str>, Arc<str>)> {
-        let (settings, state) = (self.services().settings(), self.services().metadata().load());
-        let directory = Directory { settings: &settings, state: &state };
-        state.permissions.keys().filter(|(_, user)| !directory.has_user(user)).cloned().collect()
+        self.services().metadata().directory(|users| {
+            users.state.permissions.keys().filter(|(_, user)| !users.has_user(user)).cloned().collect()
+        })
     }
 
     /// The current user of this name, as the owner of a bridge.
     pub fn owner_named(&self, name: &str) -> Option<Owner> {
-        let (settings, state) = (self.services().settings(), self.services().metadata().load());
-        let id = Directory { settings: &settings, state: &state }.member(name)?.id;
-        Some(Owner::user(name.into(), id))
+        self.services().metadata().directory(|users| Some(Owner::user(name.into(), users.member(name)?.id)))
     }
 
     /// All users, by name.
@@ -283,7 +276,7 @@ impl Administration {
 
 /// Whether a client must not remove the last administrator. A client of the socket can always create another one.
 fn keeps_administrator(by: Option<&Actor>) -> bool {
-    by.is_some_and(|by| *by.user != *SOCKET_USER)
+    by.is_some_and(|by| !by.is_socket)
 }
 
 /// The warnings about a user or a policy: virtual host, name and text.

@@ -111,7 +111,7 @@ impl User {
         !self.built_in || (settings.authentication.built_in_guest && !self.is_mark())
     }
 
-    /// Whether this is only the mark of a user that the configuration has replaced.
+    /// Whether this is only the mark of a user that the configuration has replaced. It has the configured user's id.
     pub(crate) fn is_mark(&self) -> bool {
         self.built_in && self.verifiers.is_none()
     }
@@ -150,6 +150,14 @@ pub(crate) struct Grants {
 
 /// A virtual host's name, and the name of a user or policy.
 type HostAndName = (Arc<str>, Arc<str>);
+
+/// Whether any virtual host has an entry of this name. An import asks for each user, so this does not visit every entry.
+fn has_name<V>(entries: &RedBlackTreeMapSync<HostAndName, V>, name: &Arc<str>) -> bool {
+    let host_from =
+        |first: &str| entries.range((first.into(), Arc::default())..).next().map(|(key, _)| &key.0);
+    std::iter::successors(host_from(""), |host| host_from(&format!("{host}\0")))
+        .any(|host| entries.contains_key(&(Arc::clone(host), Arc::clone(name))))
+}
 
 /// The administered state at one moment. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -230,6 +238,15 @@ impl AdministeredState {
                 set(&mut self.limits, (holder.clone(), *limit), *value)
             }
         }
+    }
+
+    /// Whether permissions or limits are stored for this name.
+    pub(crate) fn has_access_of(&self, name: &str) -> bool {
+        let name: Arc<str> = name.into();
+        let holder = Holder::User(Arc::clone(&name));
+        has_name(&self.permissions, &name)
+            || has_name(&self.topics, &name)
+            || holder.limits().iter().any(|limit| self.limits.contains_key(&(holder.clone(), *limit)))
     }
 
     fn remove_host(&mut self, name: &Arc<str>) {

@@ -38,7 +38,8 @@ impl<'a> Directory<'a> {
             let has_key = self.settings.access.permissions.contains_key(name);
             let is_unrestricted = !has_key && (name == GUEST || is_administrator(&user.tags));
             let is_self_contained = has_key || is_unrestricted;
-            return Some(Member { id: 0, tags: &user.tags, is_unrestricted, is_self_contained });
+            let id = self.state.users.get(name).filter(|it| it.is_mark()).map_or(0, |mark| mark.id);
+            return Some(Member { id, tags: &user.tags, is_unrestricted, is_self_contained });
         }
         let guest = Member { id: 0, tags: &[], is_unrestricted: name == GUEST, is_self_contained: false };
         match self.state.user(self.settings, name) {

@@ -23,6 +23,6 @@ pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;
 pub use settings::{DeclarationRules, DeclaredHost, Settings};
 pub(crate) use subject::Pin;
-pub use subject::{Admission, Login, Owner, SOCKET_USER, Subject, UserId};
+pub use subject::{Admission, Login, Owner, Subject, UserId};
 
 pub(crate) use place::{MAX_GROUPS, Place, group_of, replicated_id};

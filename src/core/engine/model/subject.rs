@@ -10,11 +10,12 @@ use std::fmt;
 use std::sync::Arc;
 
 /// The name of a client of the Unix socket, in the audit log and as an [`Owner`].
-pub const SOCKET_USER: &str = "(socket)";
+const SOCKET_USER: &str = "(socket)";
 
 /// Distinguishes a stored user from earlier ones of the same name. It is the time of its creation, in nanoseconds.
 ///
-/// Configured users, the built-in guest and users that were created before cluster format 17 have the id 0.
+/// The first configured user of a name, the built-in guest and users that were created before cluster format 17 have
+/// the id 0.
 pub type UserId = u64;
 
 /// The party whose rights decide a request.
@@ -67,6 +68,8 @@ impl Subject {
             Subject::Broker => Some(Owner::File),
             Subject::Anonymous(Admission::Open) => Some(Owner::Anonymous),
             Subject::User(login) if !login.is_from_outside() => Some(Owner::user(self.name(), login.id?)),
+            // The stored form of the socket has only this name.
+            Subject::User(login) if *login.name == *SOCKET_USER => None,
             Subject::User(_) | Subject::Socket => Some(Owner::Outside(self.name())),
             Subject::Nobody | Subject::Anonymous(Admission::Local | Admission::Reader) => None,
         }

@@ -34,6 +34,9 @@ pub struct Actor {
     pub local: SocketAddr,
     /// The user's name; empty before the login.
     pub user: Arc<str>,
+    /// Whether it is a client of the local socket. Only its own node needs to know that.
+    #[serde(skip)]
+    pub is_socket: bool,
 }
 
 /// Whether a declaration has created something.

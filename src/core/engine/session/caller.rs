@@ -159,7 +159,7 @@ impl Caller {
     /// The peer of this connection, for events.
     pub(super) fn own_actor(&self) -> Actor {
         let Endpoints { peer, local, .. } = self.entry.endpoints;
-        Actor { peer, local, user: self.user.clone().unwrap_or_default() }
+        Actor { peer, local, user: self.user.clone().unwrap_or_default(), is_socket: false }
     }
 
     /// The client that acts through this connection. `None` for the broker itself.

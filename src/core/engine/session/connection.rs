@@ -384,12 +384,16 @@ impl Connection {
     #[must_use]
     pub fn watch_access(&self) -> super::AccessWatch {
         let Caller { services, host, authorization, .. } = &self.caller;
-        let consumed = self.subscriptions.queue_names(services.queues(), None).map(str::to_owned).collect();
+        let uses = super::access_watch::uses(
+            (&self.subscriptions, &self.declared, &self.sessions),
+            services.queues(),
+            None,
+        );
         super::AccessWatch {
             services: Arc::clone(services),
             host: host.clone(),
             authorization: authorization.clone(),
-            consumed,
+            uses: uses.map(|(kind, queue)| (kind, queue.to_owned())).collect(),
         }
     }
 
@@ -454,12 +458,9 @@ impl Connection {
         if let Some(holder) = holder {
             self.quota.renew(services.access(), holder, host, now);
         }
-        match authorization.renew(
-            services.access(),
-            host,
-            self.subscriptions.queue_names(services.queues(), trusted),
-            now,
-        ) {
+        let parts = (&self.subscriptions, &self.declared, &self.sessions);
+        let uses = super::access_watch::uses(parts, services.queues(), trusted);
+        match authorization.renew(services.access(), host, uses, now) {
             Ok(true) => self.publisher.forget_routes(),
             Ok(false) => {}
             Err(reason) => self.revoke_access(reason, now),

@@ -136,6 +136,11 @@ impl SessionTable {
         std::mem::take(&mut self.0)
     }
 
+    /// The queues that the sessions own.
+    pub(super) fn owned(&self) -> impl Iterator<Item = &Arc<QueueCell>> {
+        self.0.iter().flat_map(|session| session.owned.values())
+    }
+
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }

@@ -398,4 +398,7 @@ pub struct ConsumerSettings {
     /// Whether `window` is the broker's own limit, because the client has set no prefetch count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_prefetch: bool,
+    /// Whether the client has asked for topics, and the queue only collects them. Only the client's node needs this.
+    #[serde(skip)]
+    pub is_subscription: bool,
 }

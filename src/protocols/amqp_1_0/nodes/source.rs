@@ -142,7 +142,11 @@ impl SourceRequest<'_> {
     }
 
     fn subscribe_to(&self, subscription: &Subscription) -> Request {
-        let settings = ConsumerSettings { exclusive: !subscription.is_shared, ..ConsumerSettings::default() };
+        let settings = ConsumerSettings {
+            exclusive: !subscription.is_shared,
+            is_subscription: true,
+            ..ConsumerSettings::default()
+        };
         self.subscribe(&subscription.queue, settings)
     }
 

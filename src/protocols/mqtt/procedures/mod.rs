@@ -177,8 +177,14 @@ impl Engine {
     ) -> Result<(), Refusal> {
         let (tag, window) = self
             .with(|state| (state.client_id.to_string(), acknowledge.then_some(state.outbound.window as u32)));
-        let settings =
-            Box::new(ConsumerSettings { tag, acknowledge, exclusive, window, ..ConsumerSettings::default() });
+        let settings = Box::new(ConsumerSettings {
+            tag,
+            acknowledge,
+            exclusive,
+            window,
+            is_subscription: true,
+            ..ConsumerSettings::default()
+        });
         self.ask_as_user(Request::Subscribe { consumer, queue: queue.to_owned(), settings }).await.map(drop)
     }
 

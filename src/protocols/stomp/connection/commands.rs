@@ -220,6 +220,7 @@ impl Connection {
                     self.peer.names.next(SUBSCRIPTION_PREFIX)
                 });
                 subscription.own_queue = Some(name.clone());
+                settings.is_subscription = true;
                 // Other consumers may want the remaining messages of a named queue.
                 subscription.filter = settings.selector.take_if(|_| head.get("x-queue-name").is_none());
                 let binding =

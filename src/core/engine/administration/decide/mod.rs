@@ -79,7 +79,7 @@ impl<'a> View<'a> {
                 users::put(self, name, (secret.as_ref(), credentials), tags.as_deref(), *overlap_seconds)
             }
             Command::DeleteUser { name } => users::delete(self, name),
-            Command::RetireUser { name } => Ok(users::retire(self, name)),
+            Command::RetireUser { name, is_name_reused } => Ok(users::retire(self, name, *is_name_reused)),
             Command::PutPermission(permission) => users::put_permission(self, permission),
             Command::DeletePermission { vhost, user } => users::delete_permission(self, vhost, user),
             Command::PutTopicPermission(topic) => restrictions::put_topic_permission(self, topic),

@@ -6,7 +6,7 @@ use crate::administration::Outcome;
 use crate::administration::check::{PERMISSIONS_MOST, Subject, USERS_MOST};
 use crate::administration::command::Command;
 use crate::administration::fault::{Fault, Thing};
-use crate::model::{ADMINISTRATOR, AdministeredChange, Grants, Holder, Permission, PreviousPassword, User};
+use crate::model::{ADMINISTRATOR, AdministeredChange, Grants, Permission, PreviousPassword, User};
 use fairlead_auth::scram::Verifiers;
 use fairlead_auth::{GUEST, PasswordHash, Secret};
 use fairlead_kernel::Time;
@@ -110,24 +110,11 @@ pub(super) fn put(
     }
     let outcome = outcome(before, Some(&user));
     let (outcome, mut changes) = with_change(outcome, AdministeredChange::User(name.into(), Arc::new(user)));
-    if before.is_none() {
-        changes.extend(remove_leftovers(view, name));
+    if before.is_none() && view.state.has_access_of(name) {
+        // They were stored for a user who has left the configuration file.
+        changes.insert(0, AdministeredChange::NoUser(name.into()));
     }
     Ok((outcome, changes))
-}
-
-/// Removes what was stored for a user of this name who has left the configuration file.
-fn remove_leftovers(view: View<'_>, name: &str) -> Vec<AdministeredChange> {
-    let is_own = |(_, user): &&(Arc<str>, Arc<str>)| **user == *name;
-    let permissions = view.state.permissions.keys().filter(is_own).cloned();
-    let topics = view.state.topics.keys().filter(is_own).cloned();
-    let holder = Holder::User(name.into());
-    let limits = holder.limits().iter().filter(|it| view.state.limits.contains_key(&(holder.clone(), **it)));
-    permissions
-        .map(|(host, user)| AdministeredChange::NoPermission(host, user))
-        .chain(topics.map(|(host, user)| AdministeredChange::Topics(host, user, Vec::new())))
-        .chain(limits.map(|limit| AdministeredChange::Limit(holder.clone(), *limit, None)))
-        .collect()
 }
 
 fn check_other_administrator(view: View<'_>, name: &str) -> Result<(), Fault> {
@@ -148,13 +135,19 @@ pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
     Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
 }
 
-/// The stored permissions stay, because they apply to a configured user for which the file has none.
-pub(super) fn retire(view: View<'_>, name: &str) -> (Outcome, Vec<AdministeredChange>) {
-    if !view.directory().is_hidden(name) {
-        return (Outcome::Unchanged, Vec::new());
+/// The permissions of a hidden user stay, because they apply to a configured user for which the file has none.
+pub(super) fn retire(view: View<'_>, name: &str, is_name_reused: bool) -> (Outcome, Vec<AdministeredChange>) {
+    let mark = |id| {
+        let mark = User { built_in: true, restricted: true, id, ..User::default() };
+        AdministeredChange::User(name.into(), Arc::new(mark))
+    };
+    if is_name_reused && view.settings.authentication.users.contains_key(name) {
+        (DELETED, vec![AdministeredChange::NoUser(name.into()), mark(view.new_user)])
+    } else if view.directory().is_hidden(name) {
+        (DELETED, vec![mark(0)])
+    } else {
+        (Outcome::Unchanged, Vec::new())
     }
-    let mark = User { built_in: true, restricted: true, ..User::default() };
-    (DELETED, vec![AdministeredChange::User(name.into(), Arc::new(mark))])
 }
 
 fn check_permissions_not_configured(view: View<'_>, user: &str) -> Result<(), Fault> {

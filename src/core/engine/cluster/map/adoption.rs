@@ -6,6 +6,7 @@
 //! no other node. The journal therefore stays that of a single broker, and a crash only repeats the proposal.
 
 use super::{Change, Map, declarations};
+use crate::administration::LISTED_USERS;
 use crate::model::{AdministeredChange, AdministeredState, AnnotationKey};
 use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::topology::{TopologyCommand, TopologySnapshot};
@@ -39,6 +40,7 @@ impl Adoption {
             // The deletion of the built-in guest must outlast the adoption.
             AdministeredChange::Basis(basis) => !basis.guest_made || !administered.users.is_empty(),
             AdministeredChange::User(_, user) => user.is_default(),
+            AdministeredChange::Annotation(key, _) => key.topic.starts_with(LISTED_USERS),
             _ => false,
         };
         (!adoption.administered.iter().all(is_default) || adoption.commands().next().is_some())

@@ -1,5 +1,6 @@
 //! The consumers of a connection, and their credit.
 
+use crate::access::Use;
 use crate::connections::{ConsumerCounters, ConsumerDescription};
 use crate::queue::QueueRegistry;
 use crate::queue::{Placement, QueueCell, Queues};
@@ -157,14 +158,18 @@ impl Subscriptions {
         self.consumers.iter().filter(|it| !it.cancelled).map(|consumer| consumer.cell.id())
     }
 
-    /// The names of the queues that need the read permission. Direct reply-to addresses do not.
-    pub(crate) fn queue_names<'a>(
+    /// What the consumers use of which queues. Direct reply-to addresses need no permission.
+    pub(crate) fn uses<'a>(
         &'a self,
         queues: &'a Queues,
         except: Option<SessionId>,
-    ) -> impl Iterator<Item = &'a str> {
+    ) -> impl Iterator<Item = (Use, &'a str)> {
         let active = self.consumers.iter().filter(|it| !it.cancelled && queues.get(it.cell.id()).is_some());
-        active.filter(move |it| Some(it.session) != except).map(|consumer| &*consumer.cell.name)
+        active.filter(move |it| Some(it.session) != except).flat_map(|it| {
+            let kinds =
+                std::iter::once(Use::Messages).chain(it.settings.is_subscription.then_some(Use::Bindings));
+            kinds.map(|kind| (kind, &*it.cell.name))
+        })
     }
 
     pub(crate) fn next_transfer_window(&self, caller: &Caller, id: ConsumerId) -> u32 {

@@ -50,7 +50,6 @@ impl Declared {
         self.has_changed
     }
 
-    #[cfg(test)]
     pub(crate) fn exclusive(&self) -> &[Arc<QueueCell>] {
         &self.exclusive
     }

@@ -104,6 +104,7 @@ impl Connection {
             observer: false,
             origin_ids: false,
             lacks_prefetch: prefetch == 0,
+            is_subscription: false,
             selector: consumer_selector(method.arguments)?,
             arguments: table_fields(method.arguments),
         })
