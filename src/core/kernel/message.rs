@@ -73,7 +73,8 @@ pub struct MessageView<'a> {
     pub body: Body<'a>,
     /// What the broker has added to the message.
     pub overlay: Option<&'a Overlay>,
-    /// The shared message behind this view, if there is one. It can be kept without a copy.
+    /// The shared message behind this view, if there is one. The view may have another overlay. Queues that get the same
+    /// shared message store its body once.
     pub shared: Option<&'a Arc<Message>>,
 }
 
@@ -101,7 +102,9 @@ impl MessageView<'_> {
     /// This message as a shared one. If it is shared already, nothing is copied.
     #[must_use]
     pub fn to_shared(&self) -> Arc<Message> {
-        if let Some(shared) = self.shared {
+        if let Some(shared) = self.shared
+            && shared.overlay.as_deref().map(std::ptr::from_ref) == self.overlay.map(std::ptr::from_ref)
+        {
             return Arc::clone(shared);
         }
         Arc::new(Message {

@@ -31,7 +31,7 @@ impl Queue {
         };
         let overlays: Vec<_> = entries.iter().map(|entry| entry.message.overlay?.without_origin()).collect();
         let stripped = entries.iter().zip(&overlays).map(|(entry, overlay)| NewEntry {
-            message: MessageView { overlay: overlay.as_ref(), shared: None, ..entry.message },
+            message: MessageView { overlay: overlay.as_ref(), ..entry.message },
             ..*entry
         });
         self.record(&Command::Enqueue { first, entries: &stripped.collect::<Vec<_>>() }, turn);
