@@ -88,7 +88,10 @@ impl Queue {
         self.commit(&Command::TxCommit { transaction, first }, turn);
         if outlived_crash {
             for sequence in (first.0..first.0 + entries).map(Sequence) {
-                self.commit(&Command::Redeliver { sequence, failures: 0 }, turn);
+                // A message that is not due cannot have been delivered, and the mark would make it a retry.
+                if self.state.contents.delayed(sequence).is_none_or(|it| it.due <= turn.now) {
+                    self.commit(&Command::Redeliver { sequence, failures: 0 }, turn);
+                }
             }
         }
         self.count_transacted((entries, accepted), before);
