@@ -18,7 +18,7 @@ use bytes::Bytes;
 use fairlead_adapter::Adapter;
 use fairlead_kernel::ids::{ConsumerId, Origin, SessionId, Time};
 use fairlead_kernel::message::{Body, Message, MessageView};
-use fairlead_kernel::output::Output;
+use fairlead_kernel::output::{Output, SHARE_FROM};
 use fairlead_kernel::session::{Delivery, Outcome, Request, Unsettled, UnsettledDeliveries};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -210,7 +210,8 @@ fn put_deliver(out: &mut Vec<u8>, channel: u16, consumer_tag: &str, tag: u64, de
     let [c0, c1] = channel.to_be_bytes();
     let [s0, s1, s2, s3] = (size as u32).to_be_bytes();
     let tag_length = consumer_tag.len() as u8;
-    out.reserve(size + delivery.message.head.len() + delivery.message.body.len() + FRAMES);
+    // A long body is shared instead of copied.
+    out.reserve(size + message.head.len() + message.body.len().min(SHARE_FROM) + FRAMES);
     out.extend_from_slice(&[FRAME_METHOD, c0, c1, s0, s1, s2, s3, 0, 60, 0, 60, tag_length]);
     out.extend_from_slice(consumer_tag.as_bytes());
     let [t0, t1, t2, t3, t4, t5, t6, t7] = tag.to_be_bytes();

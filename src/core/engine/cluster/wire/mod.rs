@@ -323,7 +323,11 @@ impl<'m> Writer<'_, 'm> {
         self.out.put_u64_le(message.body.len() as u64);
         match message.body {
             Body::Slice(slice) => self.out.put_slice(slice),
-            Body::Segments(segments) => segments.iter().for_each(|segment| self.out.put_slice(segment)),
+            Body::Segments(segments) => {
+                // Growing with each segment, or for what follows, could double the buffer of a large message.
+                self.out.reserve(message.body.len() + AFTER_BODY);
+                segments.iter().for_each(|segment| self.out.put_slice(segment));
+            }
         }
         if let Some(overlay) = message.overlay {
             let mut bytes = Vec::new();
@@ -342,6 +346,9 @@ impl<'m> Writer<'_, 'm> {
         self.out.put_slice(bytes);
     }
 }
+
+/// The room for an overlay and the record after a body, in bytes.
+const AFTER_BODY: usize = 1 << 10;
 
 /// A shorter body is copied out of its frame, because the frame's buffer may be one that links reuse.
 const SHARED_BODY: usize = 1 << 20;

@@ -233,6 +233,8 @@ impl State {
     fn close(&mut self) {
         self.begin();
         let (mut data, items) = (std::mem::take(&mut self.data), std::mem::take(&mut self.items));
+        // These few bytes must not double the buffer of a large message.
+        data.reserve_exact(items.len() + size_of::<u64>());
         data.extend_from_slice(&items);
         data.extend_from_slice(&(items.len() as u64).to_le_bytes());
         // The log counts the length of an entry as its memory.
