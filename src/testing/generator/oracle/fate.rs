@@ -88,8 +88,9 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
     let is_repeated = model.connections[message.connection].profile.publishing == Publishing::ExactlyOnce
         && message.confirmed_at.is_none_or(|at| deliveries[0].at < at)
         && !state.queue.has_qos_2;
-    // MQTT flags only a repeated packet, and a backup cannot know the packets that were sent after it.
-    let is_restored = state.queue.role == Role::Session && entry.excuse == Some(Entry::AFTER_BACKUP);
+    // A backup knows neither the MQTT packets that were sent after it, nor what a delayed exchange has routed since.
+    let is_restored = (state.queue.role == Role::Session && entry.excuse == Some(Entry::AFTER_BACKUP))
+        || (model.is_restored && message.is_held());
     if (has_moved || is_repeated || is_restored) && !model.is_undisturbed() {
         return Ok(());
     }

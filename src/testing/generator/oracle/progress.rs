@@ -33,7 +33,10 @@ fn calm_clients(world: &mut World) -> Checked {
                 let is_needed = |consumer: &Consumer| {
                     let holds_queue =
                         world.model.queues[consumer.queue].queue.is_auto_delete && !it.has_published;
-                    consumer.settling == Settling::Automatic
+                    // No other consumer would get what its selector refuses.
+                    let shuts_out = consumer.is_selective
+                        && world.model.queues[consumer.queue].has("x-single-active-consumer");
+                    (consumer.settling == Settling::Automatic && !shuts_out)
                         || (holds_queue && consumer.settling == Settling::Acknowledge && consumer.keeps_up())
                 };
                 // Thousands of queues would take turns with the drained ones at a slow simulated disk.

@@ -139,8 +139,9 @@ impl<'a> Reasons<'a> {
 
     /// Whether it may refuse a message that its sender does not keep.
     pub fn may_refuse_for_good(&self) -> bool {
-        let is_kept =
-            self.feeder().is_some_and(|it| it.keeps_dead_letters()) && !self.state.may_never_accept();
+        // No strategy keeps a publish that the feeder has refused.
+        let is_kept = self.feeder().is_some_and(|it| it.keeps_dead_letters() && !it.dead_letters_refusals())
+            && !self.state.may_never_accept();
         self.may_be_full && self.state.may_reject() && !is_kept
     }
 
