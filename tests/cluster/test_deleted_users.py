@@ -137,3 +137,29 @@ def test_a_node_with_an_older_list_of_users_takes_no_permission_away(nodes):
         restart(node, None)
     restart(c2, "another")
     until(lambda: "ann" not in [it["user"] for it in c2.api.get("permissions")], "the end of the permission")
+
+
+def test_a_change_of_the_definitions_file_is_applied_by_one_node_only(members, tmp_path):
+    def write(read):
+        permission = {"user": "guest", "vhost": "/", "configure": "", "write": "", "read": read}
+        users = [{"name": "guest", "password": "guest", "tags": "administrator"}]
+        file.write_text(json.dumps({"users": users, "permissions": [permission]}))
+
+    def read_after_restart(node):
+        node.restart(signal.SIGTERM)
+        together(*nodes)
+        return node.api.get("permissions")[0]["read"]
+
+    file = tmp_path / "definitions.json"
+    write("^first")
+    c1, c2, _ = nodes = members.planned(3)
+    for node in nodes:
+        node.settings["definitions"] = file
+    together(*start(*nodes))
+    write(".*")
+    assert read_after_restart(c1) == ".*"
+    c1.api.put("permissions/%2F/guest", configure="", write="", read="^narrow")
+    assert read_after_restart(c2) == "^narrow"
+    # The third node still has the record of the first file, which must not prevent the return to it.
+    write("^first")
+    assert read_after_restart(c1) == "^first"

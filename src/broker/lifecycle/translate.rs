@@ -123,6 +123,7 @@ fn authentication(config: &Config) -> Authentication {
     let of_files = config.users.iter().filter(|_| config.users_given);
     Authentication {
         users: of_files.map(declared).collect(),
+        node: config.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),
         built_in_guest: !config.users_given
             && config.first_user.is_none()
             && config.definitions.as_os_str().is_empty(),

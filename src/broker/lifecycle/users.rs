@@ -3,9 +3,8 @@
 use super::reload::MOST_LINES;
 use crate::config::Config;
 use fairlead_engine::Broker;
-use fairlead_engine::administration::Command;
-use fairlead_engine::auth::{DeclaredUser, GUEST};
-use std::collections::BTreeMap;
+use fairlead_engine::administration::{Command, Recording};
+use fairlead_engine::auth::{Authentication, GUEST};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
@@ -14,9 +13,7 @@ use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 #[derive(Clone)]
 pub(super) struct UserList {
     broker: Arc<Broker>,
-    /// Empty for a single broker.
-    node: String,
-    users: BTreeMap<String, DeclaredUser>,
+    file: Authentication,
     replaces_guest: bool,
 }
 
@@ -25,8 +22,7 @@ impl UserList {
     pub(super) fn of(config: &Config, broker: &Arc<Broker>) -> UserList {
         UserList {
             broker: Arc::clone(broker),
-            node: config.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default(),
-            users: broker.settings().authentication.users.clone(),
+            file: broker.settings().authentication.clone(),
             replaces_guest: config.users_given
                 && config.first_user.as_ref().is_none_or(|first| first.name() != GUEST),
         }
@@ -41,18 +37,24 @@ impl UserList {
             .is_ok()
     }
 
-    /// Removes what earlier users have left under the listed names. Returns whether nothing remains.
+    fn record(&self, recording: Recording) -> bool {
+        let commands = self.broker.administration().records_of_users(&self.file, recording);
+        commands.into_iter().all(|command| self.administer(command))
+    }
+
+    /// Deletes what the list hides, which a later file would otherwise revive, and what earlier users have left under its
+    /// names. Returns whether that is done.
     pub(super) fn retire_earlier_users(&self) -> bool {
-        self.broker.administration().retirements(&self.node, &self.users).into_iter().all(|command| {
-            let Command::RetireUser { name: user, is_name_reused } = command.clone() else { return self.administer(command) };
-            let is_done = self.administer(command);
-            if is_done && is_name_reused {
-                tracing::warn!(target: "audit", audit = "change", user, "a name has returned with another password; the earlier user's stored permissions and limits are deleted, and its bridges stop");
-            } else if is_done {
-                tracing::info!(target: "audit", audit = "change", user, "stored user replaced by the configuration");
+        for (user, is_name_reused) in self.broker.administration().names_to_retire(&self.file) {
+            if !self.administer(Command::RetireUser { name: user.clone(), is_name_reused }) {
+                return false;
+            } else if is_name_reused {
+                tracing::warn!(target: "audit", audit = "change", user, "a name has returned with another password or hash; the earlier user's stored permissions are deleted, and its bridges stop");
+            } else {
+                tracing::info!(target: "audit", audit = "change", user, "stored user or permissions replaced by the configuration");
             }
-            is_done
-        })
+        }
+        self.record(Recording::Returned)
     }
 
     /// Deletes a `guest` with the default password that a startup file has created.
@@ -73,8 +75,7 @@ impl UserList {
         let administration = self.broker.administration();
         // A record would hide that a retirement is still due.
         if self.retire_earlier_users() {
-            let records = administration.records_of_listed_users(&self.node, &self.users);
-            let _ = records.into_iter().all(|command| self.administer(command));
+            self.record(Recording::All);
         }
         self.delete_default_guest();
         for (vhost, user) in administration.unused_permissions().iter().take(MOST_LINES) {

@@ -128,6 +128,8 @@ pub struct DeclaredUser {
 pub struct Authentication {
     /// Users that a configuration file names, by name.
     pub users: BTreeMap<String, DeclaredUser>,
+    /// The node whose file that is. It is empty for a single broker.
+    pub node: String,
     /// Whether no configuration file has a list of users, not even an empty one. Then [`GUEST`] is created,
     /// if the broker has never had a user.
     pub built_in_guest: bool,

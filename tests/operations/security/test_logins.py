@@ -104,7 +104,7 @@ def test_a_user_that_leaves_the_file_leaves_nothing_behind(start):
     users = broker.settings["users"]
     broker.settings["users"] = [*users, user("svc", password="another")]
     broker.reload()
-    broker.logged("stored user replaced by the configuration")
+    broker.logged("stored user or permissions replaced by the configuration")
     broker.settings["users"] = users
     broker.reload()
     until(lambda: [it["name"] for it in broker.admin("GET", "users")] == ["admin"], "the reload")
@@ -118,7 +118,7 @@ def test_a_replaced_user_does_not_return_without_the_list(start):
     broker.add_user("svc")
     broker.settings["users"].append(user("svc"))
     broker.reload()
-    broker.logged("stored user replaced by the configuration")
+    broker.logged("stored user or permissions replaced by the configuration")
     broker.add_user("root", tags="administrator")
     broker.restart_without_users()
     assert [it["name"] for it in broker.request("GET", "/api/users", headers=basic("root"))[1]] == ["root"]

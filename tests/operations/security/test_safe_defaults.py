@@ -79,7 +79,7 @@ def test_a_guest_that_a_list_of_users_has_removed_never_returns(start):
     assert broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 200
     broker.settings["users"] = users
     broker.reload()
-    broker.logged("stored user replaced by the configuration", user="guest")
+    broker.logged("stored user or permissions replaced by the configuration", user="guest")
     broker.restart_without_users()
     assert broker.request("GET", "/api/whoami", headers=basic("guest", "guest"))[0] == 401
 
@@ -112,7 +112,7 @@ def test_a_name_that_returns_with_another_password_is_another_user(start, how):
     def permitted():
         return [it["user"] for it in broker.admin("GET", "permissions")]
 
-    broker = start(users=[user("ann", tags=["administrator"])])
+    broker = start(users=[user("ann", tags=["policymaker"])])
     broker.permit("ann")
     for queue in ("source", "target"):
         broker.admin("PUT", "queues", "/", queue, durable=True)
@@ -157,6 +157,90 @@ def test_a_list_of_users_deletes_the_default_guest_of_a_definitions_file(start, 
     broker.admin("PUT", "users", "guest", password="guest", tags="management")
     broker.restart(signal.SIGTERM)
     assert status() == 200
+
+
+def relist(broker, *users):
+    """Reloads with these users beside the administrator, and waits until they are listed."""
+    reloads = len(broker.lines("configuration reloaded"))
+    broker.settings["users"][1:] = users
+    broker.reload()
+    until(lambda: len(broker.lines("configuration reloaded")) > reloads, "the reload")
+
+
+def test_the_bridge_of_an_earlier_user_never_runs_for_a_later_one(start):
+    def is_stopped():
+        return "was deleted" in str(broker.admin("GET", "bridges", "/", "b").get("error"))
+
+    ann = user("ann", tags=["administrator"])
+    broker = start(users=[ann])
+    for queue in ("source", "target"):
+        broker.admin("PUT", "queues", "/", queue, durable=True)
+    assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann"))[0] == 201
+    relist(broker)
+    until(is_stopped, "the bridge's end")
+    broker.admin("POST", "exchanges", "/", "amq.default", "publish", routing_key="source", payload="x", payload_encoding="string", properties={"delivery_mode": 2})
+    relist(broker, ann | {"password": "second"})
+    broker.logged("a name has returned with another password", user="ann")
+    # A stored user of the name takes the place of the second user's id.
+    relist(broker)
+    broker.add_user("ann")
+    relist(broker, ann | {"password": "second"})
+    broker.restart(signal.SIGTERM)
+    until(is_stopped, "the bridge's error")
+    assert [broker.admin("GET", "queues", "/", it)["messages"] for it in ("source", "target")] == [1, 0]
+
+
+def test_a_name_that_returns_with_another_password_keeps_its_restrictions(start):
+    broker = start(users=[user("ann", permissions=[ALL])])
+    broker.admin("PUT", "topic-permissions", "/", "ann", exchange="amq.topic", write="^a", read="^a")
+    relist(broker)
+    relist(broker, user("ann", permissions=[ALL]) | {"password": "another"})
+    broker.logged("a name has returned with another password", user="ann")
+    assert [it["write"] for it in broker.admin("GET", "topic-permissions")] == ["^a"]
+
+
+def test_stored_permissions_that_the_file_has_replaced_never_return(start):
+    broker = start(users=[user("ann")])
+    broker.permit("ann")
+    for exchange in ("amq.topic", "other"):
+        broker.admin("PUT", "topic-permissions", "/", "ann", exchange=exchange, write=".*", read=".*")
+    topic = {"vhost": "/", "exchange": "amq.topic", "write": "^a", "read": "^a"}
+    relist(broker, user("ann", permissions=[{"vhost": "/", "read": "^own$"}], topic_permissions=[topic]))
+    broker.logged("stored user or permissions replaced by the configuration", user="ann")
+    exported = broker.admin("GET", "definitions")["topic_permissions"]
+    assert [(it["exchange"], it["write"]) for it in exported] == [("amq.topic", "^a"), ("other", ".*")]
+    relist(broker, user("ann"))
+    assert broker.admin("GET", "permissions") == []
+
+
+def test_an_export_leaves_out_the_permissions_for_a_missing_virtual_host(start):
+    export = start(users=[user("ann", permissions=[ALL | {"vhost": "later"}])]).admin("GET", "definitions")
+    assert "the permissions of user 'ann' in virtual host 'later', which does not exist" in export["incomplete"]
+    assert start().request("POST", "/api/definitions", export, basic("admin"))[0] == 200
+
+
+def test_one_start_with_a_wrong_definitions_file_undoes_no_revocation(start, tmp_path):
+    users = [{"name": name, "password": PASSWORD, "tags": "management"} for name in ("ann", "fired")]
+    right = json.dumps({"users": users, "permissions": [ALL | {"user": "ann", "vhost": "/"}]})
+    (file := tmp_path / "definitions.json").write_text(right)
+    broker = start(definitions=file)
+    broker.admin("DELETE", "users", "fired")
+    broker.admin("PUT", "users", "ann", password="rotated", tags="management")
+    broker.permit("ann", read="^own$")
+    for text in ('{"queues": []}', right):
+        file.write_text(text)
+        broker.restart(signal.SIGTERM)
+    assert [it["name"] for it in broker.admin("GET", "users")] == ["admin", "ann"]
+    assert [it["read"] for it in broker.admin("GET", "permissions")] == ["^own$"]
+    assert broker.request("GET", "/api/whoami", headers=basic("ann", "rotated"))[0] == 200
+
+
+def test_a_user_moves_from_the_list_to_the_definitions_file(start, tmp_path):
+    (file := tmp_path / "definitions.json").write_text(json.dumps({"users": [user("ann", tags=["management"])]}))
+    broker = start(users=[user("ann")], definitions=file)
+    relist(broker)
+    broker.restart(signal.SIGTERM)
+    assert broker.request("GET", "/api/whoami", headers=basic("ann"))[0] == 200
 
 
 def test_a_user_with_the_name_of_the_socket_has_none_of_its_rights(node):

@@ -23,7 +23,7 @@ use fairlead_engine::auth::GUEST;
 use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport, Reports};
 use fairlead_kernel::settings::{Argument, Destination, QueueKind};
 use fairlead_kernel::topology::is_predeclared;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 /// All definitions, or those of one virtual host. Exclusive and reserved queues are not among them, because they
@@ -218,8 +218,21 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
         ExportedUser { name, tags, password_hash, hashing_algorithm, fairlead_scram, limits, fairlead_limits }
     });
     export.users = Some(Serialised::all(users)?);
-    export.permissions = Some(Serialised::all(administration.permissions().iter().map(permission))?);
-    let topics = administration.topic_permissions();
+    // A configuration may name a virtual host that does not exist yet, which an import would refuse.
+    let hosts: BTreeSet<_> = administration.virtual_hosts().into_iter().map(|it| it.name).collect();
+    let mut missing = BTreeSet::new();
+    let mut has_host = |vhost: &str, user: &str| {
+        let exists = hosts.contains(vhost);
+        missing.extend((!exists).then(|| {
+            format!("the permissions of user '{user}' in virtual host '{vhost}', which does not exist")
+        }));
+        exists
+    };
+    let (mut permissions, mut topics) = (administration.permissions(), administration.topic_permissions());
+    permissions.retain(|it| has_host(&it.vhost, &it.user));
+    topics.retain(|it| has_host(&it.vhost, &it.user));
+    export.incomplete.extend(missing);
+    export.permissions = Some(Serialised::all(permissions.iter().map(permission))?);
     export.topic_permissions = Some(Serialised::all(topics.iter().map(TopicPermission::new))?);
     let parameters = administration.global_parameters();
     export.global_parameters =

@@ -3,7 +3,8 @@
 //! The import creates missing objects, and applies the entries that have changed in the file since its last import. An
 //! object that was only changed over HTTP keeps its settings, and deleted access and policies stay deleted. To detect
 //! changed entries, a digest of each is stored as an annotation. Every node has its own digests, so that a node with an
-//! older file does not undo a newer one.
+//! older file does not undo a newer one. The nodes also share the digests of the changes that they have applied, so that each
+//! change is applied once.
 
 use super::Imported;
 use super::bridges::BridgeImport;
@@ -23,6 +24,10 @@ use std::sync::Arc;
 
 /// The beginning of the topic of every importer's annotations.
 const TOPICS: &str = "definitions/";
+/// The topic for the digests of the changes that any node has applied last.
+const APPLIED: &str = "applied definitions/";
+/// How the names of the entries for users and their permissions begin.
+const ACCESS: [&str; 4] = ["password of ", "tags of ", "permission of ", "topic permission of "];
 /// The topic for the digests of the entries whose `guest` was deleted. One that an administrator creates later must stay.
 const DELETED_GUESTS: &str = "deleted guests/";
 /// The name of the digest of the whole file.
@@ -46,10 +51,15 @@ struct AtStartup<'a> {
     /// Whether an entry without a digest is new. Otherwise it may have been imported without a record.
     is_history_known: bool,
     now: Digests,
+    applied: Digests,
+    /// The users of the configuration, whose entries are not imported.
+    configured: BTreeSet<Arc<str>>,
     /// The entries of the last command.
     last: Vec<Arc<str>>,
     /// The virtual hosts and users that this import creates. They get all their entries, even if those were deleted.
     created: BTreeSet<Holder>,
+    /// The entries that could not be applied.
+    failed: BTreeSet<Arc<str>>,
     failures: Vec<(Place, String)>,
 }
 
@@ -57,17 +67,33 @@ impl AtStartup<'_> {
     /// Records an entry, and returns whether the file has changed it.
     fn note(&mut self, name: String, digest: String) -> bool {
         let name: Arc<str> = name.into();
-        let is_changed =
-            self.is_history_known && self.before.get(&name).is_none_or(|before| **before != *digest);
+        let differs = |digests: &Digests| digests.get(&name).is_none_or(|known| **known != *digest);
+        let is_changed = self.is_history_known && differs(&self.before) && differs(&self.applied);
+        if is_changed {
+            self.applied.insert(Arc::clone(&name), digest.as_str().into());
+        }
         self.last.push(Arc::clone(&name));
         self.now.insert(name, digest.into());
         is_changed
+    }
+
+    /// An entry that returns to the file is new, except one for access. Otherwise one wrong file would undo revocations.
+    fn note_absent_entries(&mut self) {
+        for (name, digest) in &self.before {
+            if ACCESS.iter().any(|start| name.starts_with(start)) && !self.failed.contains(name) {
+                self.now.entry(Arc::clone(name)).or_insert_with(|| Arc::clone(digest));
+            } else if !self.now.contains_key(name) {
+                self.applied.remove(name);
+            }
+        }
     }
 
     /// Lets the next startup try the last change again.
     fn forget_last(&mut self) {
         for name in self.last.drain(..) {
             self.now.remove(&name);
+            self.applied.remove(&name);
+            self.failed.insert(name);
         }
     }
 }
@@ -81,6 +107,7 @@ impl Rules for AtStartup<'_> {
             Command::DeclareExchange { .. } | Command::DeclareQueue { .. } | Command::Bind { .. } => {
                 return Step::Skip;
             }
+            Command::PutUser { name, .. } if self.configured.contains(name.as_str()) => return Step::Skip,
             Command::PutUser { name, secret, tags, .. } => {
                 let secret = match secret {
                     Some(Secret::Password(password)) => {
@@ -228,7 +255,11 @@ pub(super) fn import(
     let mut histories = administration.annotations(TOPICS);
     let of_first_user = topic_of(FIRST_USER);
     histories.retain(|key, _| key.topic != of_first_user && node != FIRST_USER);
+    let applied = digests_of(administration, APPLIED);
+    let configured = administration.users().into_iter().filter(|it| it.of_configuration).map(|it| it.name);
     let mut rules = AtStartup {
+        applied: applied.clone(),
+        configured: configured.collect(),
         administration,
         imported: histories.into_iter().map(|(key, digest)| (key.name, digest)).collect(),
         before,
@@ -236,6 +267,7 @@ pub(super) fn import(
         now: Digests::new(),
         last: Vec::new(),
         created: BTreeSet::new(),
+        failed: BTreeSet::new(),
         failures: Vec::new(),
     };
     let definitions = Definitions::parse(text, None)?;
@@ -255,6 +287,10 @@ pub(super) fn import(
     };
     import.run(&definitions, &mut rules, &mut plan.report)?;
     plan.report.failed = rules.failures.iter().map(|(place, fault)| place.fault(fault).to_string()).collect();
+    rules.note_absent_entries();
+    if ![SINGLE_BROKER, FIRST_USER].contains(&node) {
+        record(administration, &APPLIED.into(), &applied, &rules.applied)?;
+    }
     rules.now.insert(WHOLE_FILE.into(), whole);
     rules.now.insert(HAS_REMOVED_LIMITS.into(), "true".into());
     record(administration, &topic, &recorded, &rules.now)?;

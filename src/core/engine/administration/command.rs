@@ -43,11 +43,11 @@ pub enum Command {
         /// The user's name.
         name: String,
     },
-    /// Delete the password and the tags of a stored user that the configuration hides.
+    /// Delete what is stored under a name and hidden by the configuration: a user, permissions and topic permissions.
     RetireUser {
         /// The user's name.
         name: String,
-        /// Whether the name was an earlier configured user's. That one's permissions, limits, bridges and wills then end.
+        /// Whether the name was an earlier configured user's. That one's permissions, bridges and wills then end too.
         is_name_reused: bool,
     },
     /// Set a user's permissions in a virtual host.

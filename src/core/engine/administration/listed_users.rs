@@ -1,83 +1,77 @@
 //! Tells a configured user that returns to the file from another user who gets its name.
 //!
 //! A missing name proves nothing, because the file may be wrong, or older than that of other nodes. Each node therefore
-//! records a fingerprint of every listed secret, and whether the name has left its file. A name that returns with a
-//! secret that no node knows belongs to another user.
+//! records a fingerprint of every listed user, and whether the name has left its file. A name that returns with a
+//! fingerprint that no node knows belongs to another user.
 
-use super::{Administration, AnnotationKey, Command};
-use fairlead_auth::{DeclaredUser, Secret};
+use super::{Administration, Command};
+use crate::model::{LEFT, LISTED_USERS, record_key};
+use fairlead_auth::{Authentication, DeclaredUser, Secret};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-/// The prefix of each node's topic.
-pub(crate) const LISTED_USERS: &str = "listed users/";
-/// Precedes the fingerprint of a name that has left the file.
-const LEFT: &str = "left ";
 /// The most annotations in one command, because a cluster takes changes of a limited size.
 const MAX_ANNOTATIONS: usize = 500;
 
-type Listed = BTreeMap<String, DeclaredUser>;
-
-fn topic_of(node: &str) -> Arc<str> {
-    format!("{LISTED_USERS}{node}/").into()
-}
-
-fn key(topic: &Arc<str>, name: &str) -> AnnotationKey {
-    AnnotationKey { topic: Arc::clone(topic), vhost: Arc::default(), name: name.into() }
+/// Which users of a file to record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recording {
+    /// Those whose names have returned. What is stored for them does not apply before that.
+    Returned,
+    /// All, including the names that have left.
+    All,
 }
 
 impl Administration {
+    /// It includes the id, which is lost if a stored user has had the name meanwhile.
     fn fingerprint_of(&self, name: &str, user: &DeclaredUser) -> String {
         let secret = match &user.secret {
             Secret::Password(password) => password.clone(),
             Secret::Hash(hash) => hash.to_string().into_bytes(),
             Secret::Verifiers(verifiers) => verifiers.to_string().into_bytes(),
         };
-        self.fingerprint(&[name.as_bytes(), b":", &secret].concat())
+        let id = self.services().metadata().directory(|users| users.configured_id(name));
+        self.fingerprint(&[&id.to_be_bytes(), name.as_bytes(), b":", &secret].concat())
     }
 
-    /// The commands that remove what earlier users have left under the names in the file of `node`. This takes
-    /// milliseconds for each name that has returned.
-    pub fn retirements(&self, node: &str, listed: &Listed) -> Vec<Command> {
-        let (own_topic, records) = (topic_of(node), self.annotations(LISTED_USERS));
-        let mut by_name = BTreeMap::<&str, Vec<(bool, &str)>>::new();
-        for (key, record) in &records {
-            by_name.entry(&key.name).or_default().push((key.topic == own_topic, record));
-        }
-        let hidden: Vec<String> = self.services().metadata().directory(|users| {
-            users.state.users.keys().filter(|name| users.is_hidden(name)).map(ToString::to_string).collect()
-        });
-        let mut commands: Vec<_> =
-            hidden.into_iter().map(|name| Command::RetireUser { name, is_name_reused: false }).collect();
-        for (name, user) in listed {
-            let Some(records) = by_name.get(name.as_str()) else { continue };
-            let has_left = match records.iter().find(|(is_own, _)| *is_own) {
-                Some((_, own)) => own.starts_with(LEFT),
-                None => records.iter().all(|(_, record)| record.starts_with(LEFT)),
+    /// The names under which something is stored that the file hides, or that was another user's, each with whether the name
+    /// is [reused](Command::RetireUser). This takes milliseconds for each name that has returned.
+    pub fn names_to_retire(&self, file: &Authentication) -> BTreeMap<String, bool> {
+        let records = self.annotations(LISTED_USERS);
+        let mut by_name = BTreeMap::<&str, Vec<&str>>::new();
+        records.iter().for_each(|(key, record)| by_name.entry(&key.name).or_default().push(record));
+        let is_reused = |(name, user): &(&String, &DeclaredUser)| {
+            let Some(all) = by_name.get(name.as_str()) else { return false };
+            let has_left = match records.get(&record_key(&file.node, name)) {
+                Some(own) => own.starts_with(LEFT),
+                None => all.iter().all(|record| record.starts_with(LEFT)),
             };
-            if has_left
-                && let fingerprint = self.fingerprint_of(name, user)
-                && !records.iter().any(|(_, record)| record.ends_with(&fingerprint))
-            {
-                commands.push(Command::RetireUser { name: name.clone(), is_name_reused: true });
-                commands.push(Command::Annotate(vec![(key(&own_topic, name), Some(fingerprint.into()))]));
+            has_left && {
+                let fingerprint = self.fingerprint_of(name, user);
+                !all.iter().any(|record| record.ends_with(&fingerprint))
             }
-        }
-        commands
+        };
+        let hidden = self.services().metadata().directory(|users| users.hidden_names());
+        let reused = file.users.iter().filter(is_reused).map(|(name, _)| (name.clone(), true));
+        hidden.into_iter().map(|name| (name, false)).chain(reused).collect()
     }
 
-    /// The commands that record the file of `node` for later [retirements](Self::retirements). This takes milliseconds
-    /// for each listed user.
-    pub fn records_of_listed_users(&self, node: &str, listed: &Listed) -> Vec<Command> {
-        let topic = topic_of(node);
-        let before = self.annotations(&topic);
+    /// The commands that record a file whose [names are retired](Self::names_to_retire). This takes milliseconds for
+    /// each user.
+    pub fn records_of_users(&self, file: &Authentication, recording: Recording) -> Vec<Command> {
+        let before = self.annotations(&record_key(&file.node, "").topic);
         let left = before
             .iter()
-            .filter(|(key, record)| !listed.contains_key(&*key.name) && !record.starts_with(LEFT))
+            .filter(|(key, record)| !file.users.contains_key(&*key.name) && !record.starts_with(LEFT))
+            .filter(|_| recording == Recording::All)
             .map(|(key, record)| (key.clone(), format!("{LEFT}{record}")));
-        let present = listed.iter().map(|(name, user)| (key(&topic, name), self.fingerprint_of(name, user)));
+        let listed = (file.users.iter())
+            .map(|(name, user)| (record_key(&file.node, name), user))
+            .filter(|(key, _)| {
+                recording == Recording::All || before.get(key).is_some_and(|it| it.starts_with(LEFT))
+            })
+            .map(|(key, user)| (key.clone(), self.fingerprint_of(&key.name, user)));
         let changes: Vec<_> = left
-            .chain(present)
+            .chain(listed)
             .filter(|(key, record)| before.get(key).is_none_or(|before| **before != **record))
             .map(|(key, record)| (key, Some(record.into())))
             .collect();

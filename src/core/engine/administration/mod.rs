@@ -35,7 +35,7 @@ pub use command::{Command, Replaces};
 pub(crate) use commit::{Decide, JournalLog, MetadataLog};
 pub use decide::annotations::{BRIDGE_TOPICS, MAX_BRIDGE_BYTES};
 pub use fault::{Fault, Thing};
-pub(crate) use listed_users::LISTED_USERS;
+pub use listed_users::Recording;
 pub use listings::{PolicyReport, ReachedLimit, UserReport, VirtualHostReport};
 pub(crate) use reload::Configuration;
 pub use reload::SettingsError;

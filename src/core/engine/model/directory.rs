@@ -1,9 +1,22 @@
 //! The broker's own users at one moment: those of the configuration, the stored ones, and the built-in guest.
 
-use super::{ADMINISTRATOR, AdministeredState, Holder, Login, Settings, TopicPermission, UserId};
+use super::{
+    ADMINISTRATOR, AdministeredState, AnnotationKey, Holder, Login, Settings, TopicPermission, UserId,
+};
 use fairlead_auth::rights::Rights;
 use fairlead_auth::{GUEST, PasswordHash, Secret, folded_name};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The prefix of the topics in which the nodes record the users of their files.
+pub(crate) const LISTED_USERS: &str = "listed users/";
+/// Precedes the record of a name that has left the file.
+pub(crate) const LEFT: &str = "left ";
+
+/// Where a node records a user of its file.
+pub(crate) fn record_key(node: &str, user: &str) -> AnnotationKey {
+    AnnotationKey { topic: format!("{LISTED_USERS}{node}/").into(), vhost: Arc::default(), name: user.into() }
+}
 
 /// The patterns for configure, write and read, and the topic permissions.
 pub(crate) type RightsText = ([String; 3], Vec<TopicPermission>);
@@ -38,7 +51,7 @@ impl<'a> Directory<'a> {
             let has_key = self.settings.access.permissions.contains_key(name);
             let is_unrestricted = !has_key && (name == GUEST || is_administrator(&user.tags));
             let is_self_contained = has_key || is_unrestricted;
-            let id = self.state.users.get(name).filter(|it| it.is_mark()).map_or(0, |mark| mark.id);
+            let id = self.configured_id(name);
             return Some(Member { id, tags: &user.tags, is_unrestricted, is_self_contained });
         }
         let guest = Member { id: 0, tags: &[], is_unrestricted: name == GUEST, is_self_contained: false };
@@ -52,6 +65,40 @@ impl<'a> Directory<'a> {
         }
     }
 
+    pub(crate) fn configured_id(self, name: &str) -> UserId {
+        self.state.users.get(name).filter(|it| it.is_mark()).map_or(0, |mark| mark.id)
+    }
+
+    /// Whether a name has just returned to the file, so that what is stored for it may still be another user's.
+    fn has_returned(self, name: &str) -> bool {
+        let file = &self.settings.authentication;
+        file.users.contains_key(name)
+            && self
+                .state
+                .annotations
+                .get(&record_key(&file.node, name))
+                .is_some_and(|it| it.starts_with(LEFT))
+    }
+
+    /// Whether the configuration has a topic permission for the same exchange as a stored one.
+    pub(crate) fn hides_topic(self, stored: &TopicPermission) -> bool {
+        let is_same = |it: &TopicPermission| {
+            (&it.user, &it.vhost, &it.exchange) == (&stored.user, &stored.vhost, &stored.exchange)
+        };
+        self.settings.authentication.users.contains_key(&stored.user)
+            && self.settings.access.topics.iter().any(is_same)
+    }
+
+    /// The names with a stored user, permission or topic permission that the configuration hides.
+    pub(crate) fn hidden_names(self) -> BTreeSet<String> {
+        let users = self.state.users.keys().map(|name| &**name).filter(|name| self.is_hidden(name));
+        let permitted = self.state.permissions.keys().map(|(_, user)| &**user);
+        let permitted = permitted.filter(|user| self.settings.access.permissions.contains_key(*user));
+        let topics =
+            self.state.topics.values().flatten().filter(|it| self.hides_topic(it)).map(|it| &*it.user);
+        users.chain(permitted).chain(topics).map(str::to_owned).collect()
+    }
+
     /// Whether the configuration hides a stored user or the built-in guest.
     pub(crate) fn is_hidden(self, name: &str) -> bool {
         let is_configured = self.settings.authentication.users.contains_key(name);
@@ -61,7 +108,8 @@ impl<'a> Directory<'a> {
 
     /// The user that has logged in, unless it was deleted. A later user of the same name is another one.
     pub(crate) fn member_of(self, login: &Login) -> Option<Member<'a>> {
-        self.member(&login.name).filter(|member| Some(member.id) == login.id)
+        let is_doubtful = login.is_stored && self.has_returned(&login.name);
+        self.member(&login.name).filter(|member| Some(member.id) == login.id && !is_doubtful)
     }
 
     /// Whether the configuration or an administrator has defined this user.
@@ -113,6 +161,9 @@ impl<'a> Directory<'a> {
     /// `None` if the user may not use the virtual host.
     pub(crate) fn rights_text(self, login: &Login, vhost: &Arc<str>) -> Option<RightsText> {
         let (member, user) = (self.member_of(login)?, &login.name);
+        if !member.is_self_contained && self.has_returned(user) {
+            return None;
+        }
         let patterns = self.entry(user, vhost).or(member.is_unrestricted.then_some(Rights::EVERYTHING))?;
         let of_file =
             self.settings.access.topics.iter().filter(|it| it.user == **user && it.vhost == **vhost);

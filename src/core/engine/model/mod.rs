@@ -17,7 +17,7 @@ pub(crate) use administered::{
     AdministeredChange, AdministeredState, Basis, Grants, HostMetadata, PreviousPassword, User,
 };
 pub(crate) use decoding::{DecodeError, decode, decode_next};
-pub(crate) use directory::{Directory, RightsText};
+pub(crate) use directory::{Directory, LEFT, LISTED_USERS, RightsText, record_key};
 pub(crate) use encoding::{encode_compact, encode_named, write_compact, write_named};
 pub use explain::explain;
 pub(crate) use settings::DEFAULT_HOST;

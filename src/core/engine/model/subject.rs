@@ -99,6 +99,8 @@ pub struct Login {
     pub(crate) holder: Arc<str>,
     /// Whether it is for the HTTP API or a bridge, where permissions do not restrict an administrator.
     pub(crate) is_for_management: bool,
+    /// Whether it is that of an [`Owner`], and nobody has presented a password for it.
+    pub(crate) is_stored: bool,
     pub(crate) pin: Option<Pin>,
 }
 
@@ -114,6 +116,7 @@ impl Login {
             client: None,
             holder,
             is_for_management: false,
+            is_stored: false,
             pin: None,
         }
     }
@@ -185,7 +188,9 @@ impl Owner {
     /// The subject whose current rights apply. It is nobody for the user of a token or a backend.
     #[must_use]
     pub fn subject(&self) -> Subject {
-        let user = |name, id| Login { is_for_management: true, ..Login::new(name, Some(id)) }.into();
+        let user = |name, id| {
+            Login { is_for_management: true, is_stored: true, ..Login::new(name, Some(id)) }.into()
+        };
         match self {
             Owner::File => Subject::Broker,
             Owner::User(name) => user(name, 0),

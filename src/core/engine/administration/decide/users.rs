@@ -135,19 +135,27 @@ pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
     Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
 }
 
-/// The permissions of a hidden user stay, because they apply to a configured user for which the file has none.
+/// Restrictions stay unless the file replaces them, because a name may only seem to be reused.
 pub(super) fn retire(view: View<'_>, name: &str, is_name_reused: bool) -> (Outcome, Vec<AdministeredChange>) {
-    let mark = |id| {
+    let (users, mut changes) = (view.directory(), Vec::new());
+    let is_name_reused = is_name_reused && view.settings.authentication.users.contains_key(name);
+    if is_name_reused || users.is_hidden(name) {
+        let id = if is_name_reused { view.new_user } else { 0 };
         let mark = User { built_in: true, restricted: true, id, ..User::default() };
-        AdministeredChange::User(name.into(), Arc::new(mark))
-    };
-    if is_name_reused && view.settings.authentication.users.contains_key(name) {
-        (DELETED, vec![AdministeredChange::NoUser(name.into()), mark(view.new_user)])
-    } else if view.directory().is_hidden(name) {
-        (DELETED, vec![mark(0)])
-    } else {
-        (Outcome::Unchanged, Vec::new())
+        changes.push(AdministeredChange::User(name.into(), Arc::new(mark)));
     }
+    if view.settings.access.permissions.contains_key(name) || (is_name_reused && !users.is_unrestricted(name))
+    {
+        let stored = view.state.permissions.keys().filter(|(_, user)| **user == *name).cloned();
+        changes.extend(stored.map(|(host, user)| AdministeredChange::NoPermission(host, user)));
+    }
+    for ((host, user), topics) in view.state.topics.iter().filter(|((_, user), _)| **user == *name) {
+        let kept: Vec<_> = topics.iter().filter(|it| !users.hides_topic(it)).cloned().collect();
+        if kept.len() < topics.len() {
+            changes.push(AdministeredChange::Topics(Arc::clone(host), Arc::clone(user), kept));
+        }
+    }
+    (if changes.is_empty() { Outcome::Unchanged } else { DELETED }, changes)
 }
 
 fn check_permissions_not_configured(view: View<'_>, user: &str) -> Result<(), Fault> {

@@ -6,7 +6,7 @@
 //! no other node. The journal therefore stays that of a single broker, and a crash only repeats the proposal.
 
 use super::{Change, Map, declarations};
-use crate::administration::LISTED_USERS;
+use crate::model::LISTED_USERS;
 use crate::model::{AdministeredChange, AdministeredState, AnnotationKey};
 use fairlead_cluster_api::{NodeId, RunId};
 use fairlead_kernel::topology::{TopologyCommand, TopologySnapshot};
