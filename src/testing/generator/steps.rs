@@ -201,9 +201,11 @@ impl World {
         let first = self.clients.len();
         for _ in 0..connections {
             let profile = Profile { protocol, ..Profile::administrator(node) };
-            // The oracle expects a selective listener of AMQP 0-10 to be bound before the next step.
-            let waits = (protocol == Protocol::Amqp010 && is_selective).then_some(Task::RoundTrip);
-            self.add_client(profile, [Task::Listen { subscriptions, is_selective }].into_iter().chain(waits));
+            self.add_client(profile, [Task::Listen { subscriptions, is_selective }]);
+        }
+        // The oracle expects these to be bound before the next step, and each declaration crosses the slow links.
+        if protocol == Protocol::Amqp010 && is_selective && self.plan.latency.is_some() {
+            self.run_until(crate::model::TOLERANCE, |_| false)?;
         }
         if stalls {
             self.settle()?;

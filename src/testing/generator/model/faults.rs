@@ -1,6 +1,6 @@
 //! What faults allow, by docs/operating/data.md and cluster-guarantees.md.
 
-use super::{Connection, Delivery, Entry, Model, Status, TOLERANCE};
+use super::{Connection, Delivery, Model, Status, TOLERANCE};
 use crate::os;
 use std::collections::BTreeSet;
 
@@ -99,6 +99,6 @@ impl Model {
 
     pub fn restore(&mut self, (unconfirmed, next): &(BTreeSet<usize>, usize)) {
         self.is_restored = true;
-        self.excuse(Entry::AFTER_BACKUP, |number, _, _| number >= *next || unconfirmed.contains(&number));
+        self.excuse("newer than the backup", |number, _, _| number >= *next || unconfirmed.contains(&number));
     }
 }

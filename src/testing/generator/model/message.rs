@@ -131,7 +131,6 @@ pub struct Entry {
 
 impl Entry {
     pub const LOST_EXCHANGE: &str = "deleted with the delayed exchange";
-    pub const AFTER_BACKUP: &str = "newer than the backup";
     pub const REBOUND: &str = "published while a binding changed";
 
     pub fn new(queue: usize, excuse: Option<&'static str>) -> Entry {

@@ -89,8 +89,9 @@ fn check_duplicates(chain: &[Reasons<'_>], message: &Message, entry: &Entry) -> 
         && message.confirmed_at.is_none_or(|at| deliveries[0].at < at)
         && !state.queue.has_qos_2;
     // A backup knows neither the MQTT packets that were sent after it, nor what a delayed exchange has routed since.
-    let is_restored = (state.queue.role == Role::Session && entry.excuse == Some(Entry::AFTER_BACKUP))
-        || (model.is_restored && message.is_held());
+    let is_during_backup = || model.faults.iter().any(|it| it.contains(&deliveries[0].at));
+    let is_restored =
+        model.is_restored && (message.is_held() || (state.queue.role == Role::Session && is_during_backup()));
     if (has_moved || is_repeated || is_restored) && !model.is_undisturbed() {
         return Ok(());
     }
