@@ -133,6 +133,14 @@ def test_withdrawn_access_ends_on_open_connections(start, service):
     assert is_refused(node, "ann")
 
 
+@pytest.mark.parametrize("denied", ["amq.topic", "secret.#"])
+def test_a_withdrawn_exchange_or_topic_closes_its_subscriber(start, service, denied):
+    channel = channel_of(start(), "ann")
+    channel.queue_bind(channel.queue_declare("", exclusive=True).method.queue, "amq.topic", "secret.#")
+    service.denied = {denied}
+    assert denied in await_close(channel.connection)
+
+
 def test_a_service_that_hangs_refuses_new_logins_and_disturbs_no_connection(start, service):
     node = start(timeout="60 s")
     channels = [channel_of(node, "ann"), channel_of(node, "guest", "guest")]

@@ -218,19 +218,18 @@ fn check_bindings(
     host: &VirtualHost,
     queue: &str,
 ) -> Result<(), Refusal> {
-    // A backend would get one request for each subscription of each client.
-    if after.are_asked() {
-        return Ok(());
-    }
     let topology = host.topology();
     topology
         .bindings_of(queue)
         .filter(|binding| topology.exchange(binding.source()).is_some_and(|it| !it.settings().internal))
         .map(|binding| [Right::Read.topic(binding.source(), binding.key())])
-        // An operator may have added a binding that the user could never have made.
         .try_for_each(|need| {
-            check(after, Some(host), &need).or_else(|refusal| {
-                if check(before, Some(host), &need).is_ok() { Err(refusal) } else { Ok(()) }
-            })
+            // An operator may have added a binding that the user could never have made. A backend has no earlier answers.
+            let is_withdrawn = || match after.are_asked() {
+                true => !after.are_undecided(need.into_iter()),
+                false => check(before, Some(host), &need).is_ok(),
+            };
+            check(after, Some(host), &need)
+                .or_else(|refusal| if is_withdrawn() { Err(refusal) } else { Ok(()) })
         })
 }
