@@ -8,6 +8,7 @@ import pika
 import pytest
 
 from cluster.members import start, together
+from support.backups import Backups
 from support.client import Client
 from support.waiting import pump_until, until
 
@@ -163,3 +164,44 @@ def test_a_change_of_the_definitions_file_is_applied_by_one_node_only(members, t
     # The third node still has the record of the first file, which must not prevent the return to it.
     write("^first")
     assert read_after_restart(c1) == "^first"
+
+
+def test_a_node_that_was_down_notices_a_reused_name(nodes):
+    c1, c2, c3 = nodes
+    for node in nodes:
+        node.settings["users"].append({"name": "ann", "password": "first"})
+        node.restart(signal.SIGTERM)
+        together(*nodes)
+    c1.api.put("permissions/%2F/ann", configure=".*", write=".*", read=".*")
+    for node in (c1, c2):
+        node.settings["users"].pop()
+        node.restart(signal.SIGTERM)
+        node.logs("a stored permission has no user")
+    c3.settings["users"][-1]["password"] = "another"
+    c3.restart(signal.SIGTERM)
+    together(*nodes)
+    assert c3.api.get("permissions") == []
+
+
+def test_a_restored_broker_follows_the_files_since_the_backup(members, make_node, tmp_path):
+    def write(password):
+        file.write_text(json.dumps({"users": [{"name": "app", "password": password, "tags": "management"}]}))
+
+    file, admin = tmp_path / "definitions.json", {"name": "guest", "password": "guest", "tags": ["administrator"]}
+    write("leaked")
+    nodes = members.planned(3)
+    for node in nodes:
+        node.settings |= {"definitions": file, "users": [admin, {"name": "ann", "password": "first"}]}
+    together(*start(*nodes))
+    nodes[0].api.put("permissions/%2F/ann", configure=".*", write=".*", read=".*")
+    backups = Backups(tmp_path / "backups")
+    backups.create(nodes[0], *(f"--node-url={it.name}={it.http}" for it in nodes))
+    write("rotated")
+    restored = make_node(json.dumps({"definitions": str(file), "users": [admin]}))
+    backups.restore(restored)
+    restored.start()
+    assert [Client(restored, f"app:{it}").request("GET", "whoami")[0] for it in ("leaked", "rotated")] == [401, 200]
+    until(lambda: "a stored permission has no user" in restored.log(), "the record of the removal")
+    restored.configure(json.dumps({"users": [admin, {"name": "ann", "password": "another"}]}))
+    restored.restart(signal.SIGTERM)
+    assert Client(restored).get("permissions") == []

@@ -101,7 +101,8 @@ def test_one_start_with_a_wrong_list_of_users_loses_no_permission_or_bridge(star
 
 
 @pytest.mark.parametrize("how", ["reload", "restart"])
-def test_a_name_that_returns_with_another_password_is_another_user(start, how):
+@pytest.mark.parametrize("tag", ["policymaker", "administrator"])
+def test_a_name_that_returns_with_another_password_is_another_user(start, how, tag):
     def apply():
         if how == "reload":
             broker.reload()
@@ -112,7 +113,7 @@ def test_a_name_that_returns_with_another_password_is_another_user(start, how):
     def permitted():
         return [it["user"] for it in broker.admin("GET", "permissions")]
 
-    broker = start(users=[user("ann", tags=["policymaker"])])
+    broker = start(users=[user("ann", tags=[tag])])
     broker.permit("ann")
     for queue in ("source", "target"):
         broker.admin("PUT", "queues", "/", queue, durable=True)
@@ -227,7 +228,8 @@ def test_one_start_with_a_wrong_definitions_file_undoes_no_revocation(start, tmp
     broker.admin("DELETE", "users", "fired")
     broker.admin("PUT", "users", "ann", password="rotated", tags="management")
     broker.permit("ann", read="^own$")
-    for text in ('{"queues": []}', right):
+    without_passwords = json.dumps({"users": [{"name": "ann"}]})
+    for text in ('{"queues": []}', right, without_passwords, right):
         file.write_text(text)
         broker.restart(signal.SIGTERM)
     assert [it["name"] for it in broker.admin("GET", "users")] == ["admin", "ann"]
@@ -235,12 +237,41 @@ def test_one_start_with_a_wrong_definitions_file_undoes_no_revocation(start, tmp
     assert broker.request("GET", "/api/whoami", headers=basic("ann", "rotated"))[0] == 200
 
 
-def test_a_user_moves_from_the_list_to_the_definitions_file(start, tmp_path):
+def test_a_user_that_leaves_the_list_does_not_return_from_the_definitions_file(start, tmp_path):
     (file := tmp_path / "definitions.json").write_text(json.dumps({"users": [user("ann", tags=["management"])]}))
     broker = start(users=[user("ann")], definitions=file)
     relist(broker)
     broker.restart(signal.SIGTERM)
-    assert broker.request("GET", "/api/whoami", headers=basic("ann"))[0] == 200
+    assert broker.request("GET", "/api/whoami", headers=basic("ann"))[0] == 401
+
+
+def test_repeated_entries_of_a_definitions_file_stay_deleted(start, tmp_path):
+    users = [user("ann"), user("twice", tags=["administrator"]), user("twice", tags=[])]
+    permissions = [ALL | {"user": "ann", "vhost": "/", "read": read} for read in (".*", "^own")]
+    (file := tmp_path / "definitions.json").write_text(json.dumps({"users": users, "permissions": permissions}))
+    broker = start(definitions=file)
+    assert [it["read"] for it in broker.admin("GET", "permissions")] == ["^own"]
+    broker.admin("DELETE", "permissions", "/", "ann")
+    broker.admin("DELETE", "users", "twice")
+    broker.restart(signal.SIGTERM)
+    assert [it["name"] for it in broker.admin("GET", "users")] == ["admin", "ann"]
+    assert broker.admin("GET", "permissions") == []
+
+
+def test_a_restriction_of_the_definitions_file_returns_for_a_user_that_exists(start, tmp_path):
+    topic = {"vhost": "/", "exchange": "amq.topic", "write": "^own", "read": "^own"}
+    (file := tmp_path / "definitions.json").write_text(json.dumps({"topic_permissions": [topic | {"user": "ann"}]}))
+    broker = start(users=[user("ann", permissions=[ALL], topic_permissions=[topic])], definitions=file)
+    relist(broker, user("ann", permissions=[ALL]))
+    broker.restart(signal.SIGTERM)
+    assert [it["write"] for it in broker.admin("GET", "topic-permissions")] == ["^own"]
+
+
+def test_an_export_names_the_restrictions_of_a_stored_guest(start):
+    broker = start()
+    broker.add_user("guest")
+    broker.admin("PUT", "vhosts", "pay")
+    assert "the restrictions of user 'guest'" in broker.admin("GET", "definitions")["incomplete"]
 
 
 def test_a_user_with_the_name_of_the_socket_has_none_of_its_rights(node):

@@ -130,10 +130,9 @@ impl Existing {
         without.is_some_and(|vhost| administration.may_connect(user, vhost))
     }
 
-    /// Whether the configuration file keeps a user out of a virtual host.
-    pub(super) fn is_excluded_by_file(&self, user: &str, administration: &Administration) -> bool {
-        self.configured.permissions.contains_key(user)
-            && self.hosts.keys().any(|vhost| !administration.may_connect(user, vhost))
+    /// Whether a user may not use one of the virtual hosts.
+    pub(super) fn is_excluded(&self, user: &str, administration: &Administration) -> bool {
+        self.hosts.keys().any(|vhost| !administration.may_connect(user, vhost))
     }
 
     fn compare(&self, command: &Command, administration: &Administration, trial: &mut Trial) -> Difference {

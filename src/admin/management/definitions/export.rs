@@ -207,7 +207,7 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
             export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
         }
         // The guest of a new broker keeps its access wherever an import gives it no permission.
-        if *one.name == *GUEST && existing.is_excluded_by_file(GUEST, administration) {
+        if *one.name == *GUEST && existing.is_excluded(GUEST, administration) {
             export.incomplete.push(format!("the restrictions of user '{GUEST}'"));
         }
         let User { name, tags, password_hash, hashing_algorithm, limits, .. } = User::new(&one, &limits);

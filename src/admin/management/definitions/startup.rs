@@ -52,8 +52,8 @@ struct AtStartup<'a> {
     is_history_known: bool,
     now: Digests,
     applied: Digests,
-    /// The users of the configuration, whose entries are not imported.
-    configured: BTreeSet<Arc<str>>,
+    /// How often the file has had each entry so far.
+    occurrences: BTreeMap<String, usize>,
     /// The entries of the last command.
     last: Vec<Arc<str>>,
     /// The virtual hosts and users that this import creates. They get all their entries, even if those were deleted.
@@ -66,7 +66,9 @@ struct AtStartup<'a> {
 impl AtStartup<'_> {
     /// Records an entry, and returns whether the file has changed it.
     fn note(&mut self, name: String, digest: String) -> bool {
-        let name: Arc<str> = name.into();
+        // A repeated entry has a digest of its own. Otherwise the first one would seem to change at each start.
+        let occurrence = self.occurrences.entry(name.clone()).and_modify(|it| *it += 1).or_insert(1);
+        let name: Arc<str> = if *occurrence == 1 { name } else { format!("{name} ({occurrence})") }.into();
         let differs = |digests: &Digests| digests.get(&name).is_none_or(|known| **known != *digest);
         let is_changed = self.is_history_known && differs(&self.before) && differs(&self.applied);
         if is_changed {
@@ -107,7 +109,6 @@ impl Rules for AtStartup<'_> {
             Command::DeclareExchange { .. } | Command::DeclareQueue { .. } | Command::Bind { .. } => {
                 return Step::Skip;
             }
-            Command::PutUser { name, .. } if self.configured.contains(name.as_str()) => return Step::Skip,
             Command::PutUser { name, secret, tags, .. } => {
                 let secret = match secret {
                     Some(Secret::Password(password)) => {
@@ -115,7 +116,12 @@ impl Rules for AtStartup<'_> {
                     }
                     Some(Secret::Hash(hash)) => digest(hash.to_string()),
                     Some(Secret::Verifiers(verifiers)) => digest(verifiers.to_string()),
-                    None => String::new(),
+                    // The user keeps its password, so this is no change.
+                    None => self
+                        .before
+                        .get(&*format!("password of {name}"))
+                        .map(ToString::to_string)
+                        .unwrap_or_default(),
                 };
                 // An entry without tags has no digest for them, so that adding an empty list is a change.
                 let tags =
@@ -153,6 +159,10 @@ impl Rules for AtStartup<'_> {
             Command::PutUser { .. } => vec![],
             Command::SetLimit { holder, .. } => vec![holder.clone()],
             Command::PutPermission(it) => vec![host(&it.vhost), user(&it.user)],
+            // A missing restriction is the unsafe state, however it came about.
+            Command::PutTopicPermission(it) if self.administration.owner_named(&it.user).is_some() => {
+                return true;
+            }
             Command::PutTopicPermission(it) => vec![host(&it.vhost), user(&it.user)],
             Command::PutPolicy { vhost, .. } | Command::PutOperatorPolicy { vhost, .. } => vec![host(vhost)],
             _ => return true,
@@ -201,14 +211,24 @@ fn digests_of(administration: &Administration, topic: &str) -> Digests {
     administration.annotations(topic).into_iter().map(|(key, digest)| (key.name, digest)).collect()
 }
 
-/// The history for a node without its own: that of an importer of the same file, or else that of a single broker that the
-/// cluster has just adopted.
+/// The history for an importer without its own: that of an importer of the same file, or else that of the importers whose
+/// data it has adopted or restored.
 fn inherited(administration: &Administration, whole: &str) -> Digests {
     let mut files = administration.annotations(TOPICS);
     files.retain(|key, _| *key.name == *WHOLE_FILE && key.topic != topic_of(FIRST_USER));
-    let same = files.iter().find(|(_, digest)| ***digest == *whole).map(|(key, _)| key);
-    let adopted = files.keys().next().filter(|key| files.len() == 1 && key.topic == topic_of(SINGLE_BROKER));
-    same.or(adopted).map(|key| digests_of(administration, &key.topic)).unwrap_or_default()
+    if let Some((same, _)) = files.iter().find(|(_, digest)| ***digest == *whole) {
+        return digests_of(administration, &same.topic);
+    }
+    // A new node's file may be older than those of the other members.
+    let is_member =
+        |key: &AnnotationKey| administration.has_node(key.topic[TOPICS.len()..].trim_end_matches('/'));
+    let Some(earlier) = files.keys().next_back().filter(|_| !files.keys().any(is_member)) else {
+        return Digests::new();
+    };
+    digests_of(administration, &earlier.topic)
+        .into_iter()
+        .chain(digests_of(administration, APPLIED))
+        .collect()
 }
 
 pub(super) fn has_imported(administration: &Administration, node: &str) -> bool {
@@ -244,8 +264,8 @@ pub(super) fn import(
     let topic = topic_of(node);
     let recorded = digests_of(administration, &topic);
     let whole: Arc<str> = administration.fingerprint(text.as_bytes()).into();
-    let is_new_node = recorded.is_empty() && ![SINGLE_BROKER, FIRST_USER].contains(&node);
-    let before = if is_new_node { inherited(administration, &whole) } else { recorded.clone() };
+    let is_new = recorded.is_empty() && node != FIRST_USER;
+    let before = if is_new { inherited(administration, &whole) } else { recorded.clone() };
     if skips_unchanged && before.get(WHOLE_FILE) == Some(&whole) {
         record(administration, &topic, &recorded, &before)?;
         return Ok(Imported::default());
@@ -256,10 +276,9 @@ pub(super) fn import(
     let of_first_user = topic_of(FIRST_USER);
     histories.retain(|key, _| key.topic != of_first_user && node != FIRST_USER);
     let applied = digests_of(administration, APPLIED);
-    let configured = administration.users().into_iter().filter(|it| it.of_configuration).map(|it| it.name);
     let mut rules = AtStartup {
         applied: applied.clone(),
-        configured: configured.collect(),
+        occurrences: BTreeMap::new(),
         administration,
         imported: histories.into_iter().map(|(key, digest)| (key.name, digest)).collect(),
         before,
@@ -288,9 +307,7 @@ pub(super) fn import(
     import.run(&definitions, &mut rules, &mut plan.report)?;
     plan.report.failed = rules.failures.iter().map(|(place, fault)| place.fault(fault).to_string()).collect();
     rules.note_absent_entries();
-    if ![SINGLE_BROKER, FIRST_USER].contains(&node) {
-        record(administration, &APPLIED.into(), &applied, &rules.applied)?;
-    }
+    record(administration, &APPLIED.into(), &applied, &rules.applied)?;
     rules.now.insert(WHOLE_FILE.into(), whole);
     rules.now.insert(HAS_REMOVED_LIMITS.into(), "true".into());
     record(administration, &topic, &recorded, &rules.now)?;

@@ -32,6 +32,11 @@ pub(crate) trait MetadataLog: Send + Sync {
         Ok(())
     }
 
+    /// Whether the cluster has a node of this name.
+    fn has_node(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Whether a new queue names a node that does not exist.
     fn names_unknown_node(&self, _settings: &QueueSettings) -> bool {
         false

@@ -7,7 +7,7 @@
 use super::{Administration, Command};
 use crate::model::{LEFT, LISTED_USERS, record_key};
 use fairlead_auth::{Authentication, DeclaredUser, Secret};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most annotations in one command, because a cluster takes changes of a limited size.
 const MAX_ANNOTATIONS: usize = 500;
@@ -15,7 +15,7 @@ const MAX_ANNOTATIONS: usize = 500;
 /// Which users of a file to record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recording {
-    /// Those whose names have returned. What is stored for them does not apply before that.
+    /// Those whose names have left any file before. What is stored for them does not apply before that.
     Returned,
     /// All, including the names that have left.
     All,
@@ -37,17 +37,21 @@ impl Administration {
     /// is [reused](Command::RetireUser). This takes milliseconds for each name that has returned.
     pub fn names_to_retire(&self, file: &Authentication) -> BTreeMap<String, bool> {
         let records = self.annotations(LISTED_USERS);
-        let mut by_name = BTreeMap::<&str, Vec<&str>>::new();
-        records.iter().for_each(|(key, record)| by_name.entry(&key.name).or_default().push(record));
+        let mut by_name = BTreeMap::<&str, Vec<(&str, &str)>>::new();
+        records
+            .iter()
+            .for_each(|(key, record)| by_name.entry(&key.name).or_default().push((&key.topic, record)));
         let is_reused = |(name, user): &(&String, &DeclaredUser)| {
-            let Some(all) = by_name.get(name.as_str()) else { return false };
-            let has_left = match records.get(&record_key(&file.node, name)) {
-                Some(own) => own.starts_with(LEFT),
-                None => all.iter().all(|record| record.starts_with(LEFT)),
-            };
+            let (all, key) =
+                (by_name.get(name.as_str()).map_or(&[][..], Vec::as_slice), record_key(&file.node, name));
+            // A node that was down has not seen the name leave.
+            let mut others =
+                all.iter().filter(|(topic, _)| **topic != *key.topic && !file.node.is_empty()).peekable();
+            let has_left = records.get(&key).is_some_and(|own| own.starts_with(LEFT))
+                || (others.peek().is_some() && others.all(|(_, record)| record.starts_with(LEFT)));
             has_left && {
                 let fingerprint = self.fingerprint_of(name, user);
-                !all.iter().any(|record| record.ends_with(&fingerprint))
+                !all.iter().any(|(_, record)| record.ends_with(&fingerprint))
             }
         };
         let hidden = self.services().metadata().directory(|users| users.hidden_names());
@@ -58,19 +62,25 @@ impl Administration {
     /// The commands that record a file whose [names are retired](Self::names_to_retire). This takes milliseconds for
     /// each user.
     pub fn records_of_users(&self, file: &Authentication, recording: Recording) -> Vec<Command> {
-        let before = self.annotations(&record_key(&file.node, "").topic);
-        let left = before
-            .iter()
-            .filter(|(key, record)| !file.users.contains_key(&*key.name) && !record.starts_with(LEFT))
-            .filter(|_| recording == Recording::All)
-            .map(|(key, record)| (key.clone(), format!("{LEFT}{record}")));
+        let before = self.annotations(LISTED_USERS);
+        // Nobody else updates the records of adopted or restored data. This node's own prevail over them.
+        let own_topic = record_key(&file.node, "").topic;
+        let (own, mut others): (Vec<_>, Vec<_>) = before.iter().partition(|(key, _)| key.topic == own_topic);
+        others.retain(|(key, _)| !self.has_node(key.topic[LISTED_USERS.len()..].trim_end_matches('/')));
+        let left: BTreeMap<_, _> = (others.into_iter().chain(own))
+            .filter(|(key, _)| recording == Recording::All && !file.users.contains_key(&*key.name))
+            .map(|(key, it)| {
+                (record_key(&file.node, &key.name), format!("{LEFT}{}", it.trim_start_matches(LEFT)))
+            })
+            .collect();
+        let returned: BTreeSet<_> =
+            before.iter().filter(|(_, it)| it.starts_with(LEFT)).map(|(key, _)| &key.name).collect();
         let listed = (file.users.iter())
             .map(|(name, user)| (record_key(&file.node, name), user))
-            .filter(|(key, _)| {
-                recording == Recording::All || before.get(key).is_some_and(|it| it.starts_with(LEFT))
-            })
+            .filter(|(key, _)| recording == Recording::All || returned.contains(&key.name))
             .map(|(key, user)| (key.clone(), self.fingerprint_of(&key.name, user)));
         let changes: Vec<_> = left
+            .into_iter()
             .chain(listed)
             .filter(|(key, record)| before.get(key).is_none_or(|before| **before != **record))
             .map(|(key, record)| (key, Some(record.into())))

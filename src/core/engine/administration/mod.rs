@@ -130,6 +130,12 @@ impl Administration {
         matches!(command, Command::DeclareQueue { settings, .. } if self.log.names_unknown_node(settings))
     }
 
+    /// Whether the broker is part of a cluster that has a node of this name.
+    #[must_use]
+    pub fn has_node(&self, name: &str) -> bool {
+        self.log.has_node(name)
+    }
+
     /// Whether this is the password or the hash that the user has. The check takes milliseconds.
     pub fn has_secret(&self, user: &str, secret: &Secret) -> bool {
         match self.services().settings().authentication.users.get(user) {

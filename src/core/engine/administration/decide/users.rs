@@ -135,7 +135,7 @@ pub(super) fn delete(view: View<'_>, name: &str) -> Decided {
     Ok((DELETED, vec![AdministeredChange::NoUser(name.into())]))
 }
 
-/// Restrictions stay unless the file replaces them, because a name may only seem to be reused.
+/// Limits stay, and so do the topic permissions that the file does not replace, because a name may only seem to be reused.
 pub(super) fn retire(view: View<'_>, name: &str, is_name_reused: bool) -> (Outcome, Vec<AdministeredChange>) {
     let (users, mut changes) = (view.directory(), Vec::new());
     let is_name_reused = is_name_reused && view.settings.authentication.users.contains_key(name);
@@ -144,8 +144,7 @@ pub(super) fn retire(view: View<'_>, name: &str, is_name_reused: bool) -> (Outco
         let mark = User { built_in: true, restricted: true, id, ..User::default() };
         changes.push(AdministeredChange::User(name.into(), Arc::new(mark)));
     }
-    if view.settings.access.permissions.contains_key(name) || (is_name_reused && !users.is_unrestricted(name))
-    {
+    if is_name_reused || view.settings.access.permissions.contains_key(name) {
         let stored = view.state.permissions.keys().filter(|(_, user)| **user == *name).cloned();
         changes.extend(stored.map(|(host, user)| AdministeredChange::NoPermission(host, user)));
     }

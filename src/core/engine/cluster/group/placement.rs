@@ -47,9 +47,7 @@ impl Placer<'_> {
     /// # Errors
     /// The cluster has no such node.
     pub(crate) fn chosen_node(&self, settings: &QueueSettings) -> Result<Option<NodeId>, Refusal> {
-        let find = |name: &str| {
-            self.nodes.names.iter().find(|(_, known)| ***known == *name).map(|(node, _)| Some(*node))
-        };
+        let find = |name: &str| self.node_named(name).map(Some);
         match (settings.arguments.iter().find(|it| it.name == NODE_ARGUMENT), &self.settings.place) {
             (Some(Argument { value, .. }), _) => {
                 value.as_text().map(member_name).and_then(find).ok_or_else(|| {
@@ -61,6 +59,10 @@ impl Placer<'_> {
             (None, Some(place)) => find(place).ok_or_else(|| Unavailable::Node(place.clone()).into()),
             (None, None) => Ok(None),
         }
+    }
+
+    pub(crate) fn node_named(&self, name: &str) -> Option<NodeId> {
+        self.nodes.names.iter().find(|(_, known)| ***known == *name).map(|(node, _)| *node)
     }
 
     /// Removes the configured local queues that name another node, with their bindings. That node declares them.

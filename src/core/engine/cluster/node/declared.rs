@@ -89,6 +89,10 @@ impl MetadataLog for NodeHandle {
         if self.node.cluster.has_joined() { Ok(()) } else { Err(Unavailable::NotJoined) }
     }
 
+    fn has_node(&self, name: &str) -> bool {
+        self.node.cluster.placer().node_named(name).is_some()
+    }
+
     fn names_unknown_node(&self, settings: &QueueSettings) -> bool {
         matches!(self.node.cluster.placer().chosen_node(settings), Err(Refusal::UnknownNode(_)))
     }
