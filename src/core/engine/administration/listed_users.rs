@@ -63,7 +63,7 @@ impl Administration {
     /// each user.
     pub fn records_of_users(&self, file: &Authentication, recording: Recording) -> Vec<Command> {
         let before = self.annotations(LISTED_USERS);
-        // Nobody else updates the records of adopted or restored data. This node's own prevail over them.
+        // No node updates the records of adopted or restored data. This node's own records take precedence.
         let own_topic = record_key(&file.node, "").topic;
         let (own, mut others): (Vec<_>, Vec<_>) = before.iter().partition(|(key, _)| key.topic == own_topic);
         others.retain(|(key, _)| !self.has_node(key.topic[LISTED_USERS.len()..].trim_end_matches('/')));

@@ -99,7 +99,7 @@ pub struct Login {
     pub(crate) holder: Arc<str>,
     /// Whether it is for the HTTP API or a bridge, where permissions do not restrict an administrator.
     pub(crate) is_for_management: bool,
-    /// Whether it is that of an [`Owner`], and nobody has presented a password for it.
+    /// Whether it stands for an [`Owner`], and is not the result of authentication.
     pub(crate) is_stored: bool,
     pub(crate) pin: Option<Pin>,
 }

@@ -14,6 +14,8 @@ use std::ops::Range;
 /// A queue gets its messages whenever this many bytes are read. So they are still in the processor's cache,
 /// and consumers work while the rest is read.
 const GROUP_BYTES: usize = 64 << 10;
+/// The same for bodies that are stored apart from their messages.
+const BODY_BYTES: usize = 1 << 20;
 
 /// A message, and its body if that is not in the same record.
 pub(super) type WholeMessage<'a> = (&'a StoredMessage<'a>, &'a [Bytes]);
@@ -153,12 +155,17 @@ impl Group {
     fn pass_on(
         &mut self,
         store: &Store,
-        take: impl FnOnce(&[(Sequence, MessageView<'_>)]),
+        mut take: impl FnMut(&[(Sequence, MessageView<'_>)]),
         mut lose: impl FnMut(&Fetch, Option<&dyn Display>),
     ) {
         let (mut messages, mut others) = (Vec::with_capacity(self.records.len()), Vec::new());
-        let mut plain = PlainMessages::default();
+        let (mut plain, mut body_bytes) = (PlainMessages::default(), 0);
         for (fetch, range) in self.records.drain(..) {
+            // A small record may refer to a large body, so the group's size does not bound these.
+            if body_bytes >= BODY_BYTES {
+                pass_in_order(std::mem::take(&mut messages), &std::mem::take(&mut others), &mut take);
+                body_bytes = 0;
+            }
             let record = &self.bytes[range];
             if let Some(entry) = plain.decode(record) {
                 messages.push((fetch.sequence, entry.message));
@@ -170,13 +177,24 @@ impl Group {
             };
             match message.read_body(|position| store.journal.read_with_retries(position)) {
                 Ok(_) if message.is_lost => lose(&fetch, Some(&"the message was lost earlier")),
-                Ok(parts) => others.push((fetch.sequence, message, parts)),
+                Ok(parts) => {
+                    body_bytes += parts.iter().map(Bytes::len).sum::<usize>();
+                    others.push((fetch.sequence, message, parts));
+                }
                 Err(error) => lose(&fetch, worth_logging(&error)),
             }
         }
-        messages.extend(others.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)));
-        messages.sort_unstable_by_key(|(sequence, _)| *sequence);
-        take(&messages);
+        pass_in_order(messages, &others, &mut take);
         self.bytes.clear();
     }
+}
+
+fn pass_in_order<'a>(
+    mut messages: Vec<(Sequence, MessageView<'a>)>,
+    others: &'a [(Sequence, StoredMessage<'_>, Vec<Bytes>)],
+    take: &mut impl FnMut(&[(Sequence, MessageView<'_>)]),
+) {
+    messages.extend(others.iter().map(|(sequence, it, parts)| (*sequence, it.entry(parts).message)));
+    messages.sort_unstable_by_key(|(sequence, _)| *sequence);
+    take(&messages);
 }
