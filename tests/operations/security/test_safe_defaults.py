@@ -179,7 +179,8 @@ def test_the_bridge_of_an_earlier_user_never_runs_for_a_later_one(start):
     assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann"))[0] == 201
     relist(broker)
     until(is_stopped, "the bridge's end")
-    broker.admin("POST", "exchanges", "/", "amq.default", "publish", routing_key="source", payload="x", payload_encoding="string", properties={"delivery_mode": 2})
+    message = {"routing_key": "source", "payload": "x", "payload_encoding": "string", "properties": {"delivery_mode": 2}}
+    broker.admin("POST", "exchanges", "/", "amq.default", "publish", **message)
     relist(broker, ann | {"password": "second"})
     broker.logged("a name has returned with another password", user="ann")
     # A stored user of the name takes the place of the second user's id.
