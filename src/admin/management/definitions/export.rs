@@ -207,7 +207,9 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
             export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
         }
         // The guest of a new broker keeps its access wherever an import gives it no permission.
-        if *one.name == *GUEST && existing.is_excluded(GUEST, administration) {
+        // A stored administrator, such as RabbitMQ's default user, can give itself that access anyway.
+        let is_bound = one.of_configuration || !one.tags.iter().any(|tag| tag == "administrator");
+        if *one.name == *GUEST && is_bound && existing.is_excluded(GUEST, administration) {
             export.incomplete.push(format!("the restrictions of user '{GUEST}'"));
         }
         let User { name, tags, password_hash, hashing_algorithm, limits, .. } = User::new(&one, &limits);
