@@ -28,9 +28,10 @@ def shortened(rules, factor):
 
 
 @contextlib.contextmanager
-def monitored(folder, factor=1, scrape_interval="2s"):
-    """Yields a Prometheus that finds the pods by their annotations."""
-    jobs = [job | {"scrape_interval": scrape_interval} for job in scraping.annotation_jobs()]
+def monitored(folder, factor=1, scrape_interval="2s", token=None):
+    """Yields a Prometheus that finds the pods by their annotations. It sends `token` as the PodMonitor of a shared broker does."""
+    settings = {"scrape_interval": scrape_interval} | ({"authorization": {"credentials": token}} if token else {})
+    jobs = [job | settings for job in scraping.annotation_jobs()]
     with Prometheus(folder, jobs, shortened((CHART / "alerts.yaml").read_text(), factor)) as server, scraping.following(server):
         yield server
 

@@ -245,7 +245,11 @@ def open_shop(team, port, monkeypatch):
 
 def test_one_tenant_fills_its_quota_while_the_shop_of_the_other_loses_nothing(teams, admin, namespace, tmp_path, monkeypatch):
     store, ads = teams
-    with monitored(tmp_path) as prometheus, Relay(5672, namespace.address("broker")) as relay, open_shop(store, relay.port, monkeypatch) as shop:
+    with (
+        monitored(tmp_path, token=namespace.secret("broker-keys")["metrics-token"]) as prometheus,
+        Relay(5672, namespace.address("broker")) as relay,
+        open_shop(store, relay.port, monkeypatch) as shop,
+    ):
         shop.open()
         shop.add_consumer(Consumer, clients.Pika, "receipts")
         channel, only_headers = ads.channel(), pika.BasicProperties(delivery_mode=2, headers={"padding": "x" * 100_000})
