@@ -348,9 +348,8 @@ fn record(
         name: Arc::clone(name),
     };
     let changes: Vec<_> = changed.chain(removed).map(|(name, digest)| (key(name), digest)).collect();
-    // A cluster takes changes of a limited size.
-    for some in changes.chunks(500) {
-        administer(administration, Command::Annotate(some.to_vec()), None)?;
+    for command in Command::annotate_in_parts(&changes) {
+        administer(administration, command, None)?;
     }
     Ok(())
 }

@@ -1,10 +1,11 @@
 //! Administrative commands, and the permissions that let non-administrators run some of them.
 
-use crate::model::{Holder, Limit, Permission, TopicPermission};
+use crate::model::{AnnotationKey, Holder, Limit, Permission, TopicPermission};
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::{Secret, needs};
 use fairlead_kernel::settings::{Binding, ExchangeSettings, QueueSettings};
 use fairlead_kernel::topology::PolicyDefinition;
+use std::sync::Arc;
 
 /// A command of an administrator.
 #[derive(Clone, Debug, PartialEq)]
@@ -119,7 +120,7 @@ pub enum Command {
         value: Option<String>,
     },
     /// Set or delete annotations, all in one change.
-    Annotate(Vec<(super::AnnotationKey, Option<std::sync::Arc<str>>)>),
+    Annotate(Vec<(AnnotationKey, Option<Arc<str>>)>),
     /// Declare an exchange: create it, or find that it exists with these settings.
     DeclareExchange {
         /// The virtual host.
@@ -193,6 +194,11 @@ pub enum Command {
 }
 
 impl Command {
+    /// The commands for any number of changes of annotations. A cluster takes changes of a limited size.
+    pub fn annotate_in_parts(changes: &[(AnnotationKey, Option<Arc<str>>)]) -> impl Iterator<Item = Command> {
+        changes.chunks(500).map(|some| Command::Annotate(some.to_vec()))
+    }
+
     /// The virtual host of a command for an exchange, a queue or a binding, and the permissions that it needs there. `None` for
     /// commands that need a tag.
     #[must_use]

@@ -9,9 +9,6 @@ use crate::model::{LEFT, LISTED_USERS, record_key};
 use fairlead_auth::{Authentication, DeclaredUser, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most annotations in one command, because a cluster takes changes of a limited size.
-const MAX_ANNOTATIONS: usize = 500;
-
 /// Which users of a file to record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recording {
@@ -85,6 +82,6 @@ impl Administration {
             .filter(|(key, record)| before.get(key).is_none_or(|before| **before != **record))
             .map(|(key, record)| (key, Some(record.into())))
             .collect();
-        changes.chunks(MAX_ANNOTATIONS).map(|some| Command::Annotate(some.to_vec())).collect()
+        Command::annotate_in_parts(&changes).collect()
     }
 }
