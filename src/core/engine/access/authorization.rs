@@ -11,6 +11,7 @@ use crate::topology::VirtualHost;
 use fairlead_auth::needs::{Need, Right};
 use fairlead_auth::rights::Rights;
 use fairlead_kernel::refusal::Resource;
+use fairlead_kernel::settings::SUSPENDED_EXCHANGE;
 use fairlead_kernel::{Refusal, Time};
 use std::sync::Arc;
 
@@ -186,6 +187,13 @@ impl Authorization {
         for (kind, queue) in uses {
             match kind {
                 Use::Messages => check(&rights, None, &[self.with_alias(Right::Read.queue(queue))]),
+                // A backend's rights are new whenever its cache has expired.
+                Use::Bindings if !rights.are_asked() && has_suspended_binding(host, queue) => {
+                    return Err(
+                        "the permissions have changed; connect again to resume the suspended filters"
+                            .to_owned(),
+                    );
+                }
                 Use::Bindings => check_bindings((&self.rights, &rights), host, queue),
             }
             .map_err(|refusal| refusal.to_string())?;
@@ -210,6 +218,10 @@ impl Authorization {
         (self.subject, self.rights) = (Subject::Nobody, Arc::clone(&NOTHING));
         (self.impersonates, self.is_revoked, self.expires) = (false, true, NEVER);
     }
+}
+
+fn has_suspended_binding(host: &VirtualHost, queue: &str) -> bool {
+    host.topology().bindings_of(queue).any(|binding| binding.source() == SUSPENDED_EXCHANGE)
 }
 
 /// Checks that a change of rights withdraws no binding of a queue.

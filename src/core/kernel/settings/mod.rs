@@ -88,6 +88,9 @@ pub const KEY_RANGE: &str = "x-key-range";
 /// The names of the exchanges that the broker creates for the state of a protocol begin with this.
 pub const RESERVED_EXCHANGES: &str = "amq.mqtt.";
 
+/// The exchange that routes nothing, and whose bindings are the subscriptions that wait for a permission.
+pub const SUSPENDED_EXCHANGE: &str = "amq.mqtt.suspended";
+
 /// Why the broker has created a queue for a client. Only that client's protocol may consume from it or bind it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reservation {

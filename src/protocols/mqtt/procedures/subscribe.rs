@@ -11,7 +11,9 @@ use crate::session::queues::{self, AWAITS_CLIENT, IS_INCOMPLETE, MEMBERS_EXCHANG
 use crate::session::{CONSUMER, Queue};
 use crate::topic::{Filter, SHARE_PREFIX};
 use fairlead_kernel::session::{Reply, Request};
-use fairlead_kernel::settings::{Binding, Destination, ExchangeKind, QueueSettings};
+use fairlead_kernel::settings::{
+    Binding, Destination, ExchangeKind, QueueSettings, RESERVED_EXCHANGES, SUSPENDED_EXCHANGE,
+};
 use fairlead_kernel::{ConnectionId, ConsumerId, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -211,9 +213,8 @@ async fn bind(engine: &Engine, queue: &str, subscriptions: &[(&Filter, Options)]
         .iter()
         .map(|(filter, options)| queues::binding_of(&engine.settings.exchange, queue, filter, *options))
         .collect();
-    engine
-        .ask(Request::ReplaceBindings { queue: queue.to_owned(), settings, bindings, removed: Vec::new() })
-        .await?;
+    let removed = suspended_bindings(engine, subscriptions.iter().map(|(filter, _)| *filter));
+    engine.ask(Request::ReplaceBindings { queue: queue.to_owned(), settings, bindings, removed }).await?;
     if current.is_none()
         && let Err(refusal) = consume_temporary(engine, queue, acknowledges).await
     {
@@ -266,47 +267,78 @@ async fn join(engine: &Engine, filter: &Filter) -> Result<Option<ConsumerId>, Re
     Ok(Some(consumer))
 }
 
-/// Continues a stored subscription, or removes it if it is no longer permitted.
+/// Continues a stored subscription, or suspends it while it is not permitted. A client whose session is present does not
+/// subscribe again, so a removal would outlast the correction of a wrong permission.
 pub(super) async fn restore(
     engine: &Engine,
     binding: Binding,
     filter: Filter,
     options: Options,
 ) -> Result<(), Fault> {
-    match check(engine, &queue_name(engine), &filter).await {
-        // A crash has interrupted the change of its options.
-        Ok(()) if engine.with(|state| state.filters.get(&filter).is_some()) => {}
+    let queue = queue_name(engine);
+    let active = queues::binding_of(&engine.settings.exchange, &queue, &filter, options);
+    // A binding without arguments is an operator's or RabbitMQ's.
+    let is_own = binding.source == active.source || !binding.arguments.is_empty();
+    let replace = |wanted: Option<Binding>| async {
+        if wanted.as_ref().is_some_and(|it| it.source == binding.source) {
+            return Ok(());
+        }
+        let (bindings, removed) =
+            (Vec::from_iter(wanted), vec![(binding.source.clone(), binding.key.clone())]);
+        if bindings.iter().any(|it| it.source.starts_with(RESERVED_EXCHANGES)) {
+            engine.ask(queues::ensure_exchange(&bindings[0].source, ExchangeKind::Direct)).await?;
+        }
+        engine
+            .ask(Request::ReplaceBindings { queue: queue.clone(), settings: None, bindings, removed })
+            .await
+            .map(drop)
+    };
+    match check(engine, &queue, &filter).await {
+        // A crash has interrupted the change of its binding.
+        Ok(()) if engine.with(|state| state.filters.get(&filter).is_some()) => {
+            if binding.source == SUSPENDED_EXCHANGE {
+                replace(None).await?;
+            }
+        }
         Ok(()) => {
-            let wanted = queues::binding_of(&engine.settings.exchange, &queue_name(engine), &filter, options);
-            // The setting `mqtt.exchange` has changed. A binding without arguments is an operator's or RabbitMQ's.
-            if binding.source != wanted.source && !binding.arguments.is_empty() {
-                engine.ask(Request::Bind(wanted)).await?;
-                engine.ask(Request::Unbind(binding)).await?;
+            // It was suspended, or the setting `mqtt.exchange` has changed.
+            if is_own {
+                replace(Some(active)).await?;
             }
             let consumer = join(engine, &filter).await?;
             engine.with(|state| state.filters.insert(Subscription { filter, options, consumer }));
         }
         Err(refusal @ Refusal::Forbidden(_)) => {
             engine.note_withdrawal().await?;
+            replace(is_own.then(|| queues::suspended_binding_of(&queue, &filter, options))).await?;
+            let result = if is_own { "suspended" } else { "removed" };
             engine.with(|state| {
                 state
                     .replies
                     .refusals
-                    .push(format!("the stored filter '{}' is removed: {refusal}", filter.text()));
+                    .push(format!("the stored filter '{}' is {result}: {refusal}", filter.text()));
+                state.filters.suspended.extend(is_own.then(|| filter.name().to_owned()));
             });
-            engine.ask(Request::Unbind(binding)).await?;
-            delete_if_abandoned(engine, &filter).await?;
         }
         Err(refusal) => return Err(refusal.into()),
     }
     Ok(())
 }
 
+/// The exchanges and keys of the bindings that these filters have if they are suspended.
+fn suspended_bindings<'f>(
+    engine: &Engine,
+    filters: impl Iterator<Item = &'f Filter>,
+) -> Vec<(String, String)> {
+    let suspended = filters.filter(|it| engine.with(|state| state.filters.suspended.contains(it.name())));
+    suspended.map(|it| (SUSPENDED_EXCHANGE.to_owned(), it.name().to_owned())).collect()
+}
+
 pub(crate) async fn unsubscribe(engine: Engine, id: u16, filters: Vec<Box<str>>) -> Result<(), Fault> {
     let (mut results, mut seen, mut existing) = (FilterResults::default(), BTreeSet::new(), Vec::new());
     for text in filters {
         let filter = Filter::parse(&text)
-            .filter(|filter| engine.with(|state| state.filters.get(filter).is_some()) && seen.insert(text));
+            .filter(|filter| engine.with(|state| state.filters.contains(filter)) && seen.insert(text));
         results.push(Ok(if filter.is_some() { reason::SUCCESS } else { reason::NO_SUBSCRIPTION_EXISTED }));
         existing.extend(filter);
     }
@@ -320,6 +352,7 @@ async fn unbind(engine: &Engine, filters: &[Filter]) -> Result<(), Refusal> {
     let removed = filters
         .iter()
         .map(|it| (queues::source_of(&engine.settings.exchange, it).to_owned(), it.name().to_owned()))
+        .chain(suspended_bindings(engine, filters.iter()))
         .collect();
     let queue = queue_name(engine);
     match engine.ask(Request::ReplaceBindings { queue, settings: None, bindings: Vec::new(), removed }).await

@@ -5,6 +5,7 @@ use crate::codec::control::Options;
 use crate::codec::primitives::{property, put_variable};
 use crate::topic::{self, Filter};
 use fairlead_kernel::ConsumerId;
+use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(crate) struct Subscription {
@@ -68,6 +69,8 @@ impl List {
 #[derive(Debug, Default)]
 pub(crate) struct Filters {
     lists: [Vec<Subscription>; 3],
+    /// The names of the stored filters that the user is not permitted to have.
+    pub(crate) suspended: BTreeSet<String>,
     shared_consumers: u32,
     /// Whether the client is a bridge with MQTT 3, whose subscriptions have No Local and Retain As Published.
     pub(crate) is_bridge: bool,
@@ -94,6 +97,7 @@ impl Filters {
 
     /// Adds or replaces a subscription.
     pub(crate) fn insert(&mut self, subscription: Subscription) {
+        self.suspended.remove(subscription.filter.name());
         self.has_no_local |= subscription.options.no_local;
         let list = List::of(&subscription.filter);
         let (position, list) =
@@ -107,7 +111,13 @@ impl Filters {
         }
     }
 
+    /// Whether the session has this filter, even if it is suspended.
+    pub(crate) fn contains(&self, filter: &Filter) -> bool {
+        self.get(filter).is_some() || self.suspended.contains(filter.name())
+    }
+
     pub(crate) fn remove(&mut self, filter: &Filter) {
+        self.suspended.remove(filter.name());
         let list = List::of(filter);
         if let Ok(index) = self.position(list, filter.name()) {
             self.lists[list as usize].remove(index);

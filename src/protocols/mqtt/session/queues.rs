@@ -10,7 +10,7 @@ use fairlead_kernel::extensions::{ExchangeExtensions, Extensions};
 use fairlead_kernel::session::Request;
 use fairlead_kernel::settings::{
     Argument, Binding, Destination, EXPIRY_MAX, ExchangeKind, ExchangeSettings, Limits, MatchMode, Order,
-    Overflow, QueueSettings, ROUTING_KEY, Reservation,
+    Overflow, QueueSettings, ROUTING_KEY, Reservation, SUSPENDED_EXCHANGE,
 };
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ pub(crate) const WILL_DELAY: &str = "x-mqtt-will-delay";
 /// The routing key of a will.
 pub(crate) const WILL_KEY: &str = "x-mqtt-will-key";
 const OPTIONS: &str = "x-mqtt-subscription-opts";
+/// Marks a suspended subscription as a shared one.
+const IS_SHARED: &str = "x-mqtt-shared";
 
 /// What a queue stores for its client.
 #[derive(Clone, Copy, Debug)]
@@ -204,11 +206,24 @@ pub(crate) fn binding_of(exchange: &str, queue: &str, filter: &Filter, options: 
     }
 }
 
+/// The binding that keeps a subscription while it is not permitted.
+pub(crate) fn suspended_binding_of(queue: &str, filter: &Filter, options: Options) -> Binding {
+    let mut binding =
+        Binding { source: SUSPENDED_EXCHANGE.to_owned(), ..binding_of("", queue, filter, options) };
+    binding
+        .arguments
+        .extend(filter.shared_queue.as_ref().map(|_| (IS_SHARED.to_owned(), Value::Boolean(true))));
+    binding
+}
+
 /// Reads what [`binding_of`] has written. RabbitMQ's bindings for MQTT 3 have no options, and mean `default_qos`.
 pub(crate) fn subscription_of(binding: &Binding, default_qos: u8) -> Option<(Filter, Options)> {
     let filter = match binding.source.as_str() {
         "" => return None,
         MEMBERS_EXCHANGE => Filter::of_shared_queue(&binding.key)?,
+        SUSPENDED_EXCHANGE if binding.arguments.iter().any(|(name, _)| name == IS_SHARED) => {
+            Filter::of_shared_queue(&binding.key)?
+        }
         _ => Filter { key: binding.key.clone(), shared_queue: None },
     };
     let table = match binding.arguments.iter().find(|(name, _)| name == OPTIONS) {
@@ -263,6 +278,7 @@ pub fn describe_session(
         client_id: client_id.to_owned(),
         user: argument_of(settings, OWNER).and_then(Value::as_text).map(str::to_owned),
         filters: bindings
+            .filter(|binding| binding.source != SUSPENDED_EXCHANGE)
             .filter_map(|binding| subscription_of(&binding, 1))
             .map(|(filter, options)| (filter.text(), options.qos))
             .collect(),

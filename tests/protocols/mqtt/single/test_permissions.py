@@ -183,13 +183,32 @@ def test_a_queue_that_an_amqp_client_has_declared_gives_it_no_messages(connect, 
             channel.basic_get(queue_of(name))
 
 
-def test_a_connect_removes_the_filters_that_are_no_longer_permitted(connect, broker, login, name):
+def test_a_connect_suspends_the_filters_that_are_no_longer_permitted(connect, broker, login, name):
     keywords, publisher = login(), connect()
     connect.subscriber(f"{name}/kept", f"{name}/withdrawn", client_id=name, stored=True, **keywords).disconnect()
     restrict(broker, keywords["user"], read=r"kept$|^marker\.")
     client = connect(name, stored=True, **keywords)
     assert [publisher.publish(f"{name}/{level}", level) for level in ("withdrawn", "kept")] == [0x10, 0]
     assert client.payloads() == [b"kept"]
+
+
+@pytest.mark.parametrize("prefix", ["", "$share/group/"])
+def test_a_suspended_filter_resumes_with_its_permission_unless_it_was_unsubscribed(connect, broker, login, name, prefix):
+    keywords, publisher, levels = login(), connect(), ("resumed", "ended")
+    connect.subscriber(*(f"{prefix}{name}/{it}" for it in levels), client_id=name, stored=True, **keywords).disconnect()
+    restrict(broker, keywords["user"], read=r"^marker\.")
+    connect(name, stored=True, **keywords).disconnect()
+    client = connect(name, stored=True, **keywords)
+    assert client.unsubscribe(f"{prefix}{name}/ended") == [0]
+    restrict(broker, keywords["user"], read=".*")
+    assert client.ending() == 0x87
+    client = connect(name, stored=True, **keywords)
+    for level in levels:
+        publisher.publish(f"{name}/{level}", level)
+    message = client.receive()
+    assert (message.payload, message.qos) == (b"resumed", 1)
+    restrict(broker, keywords["user"], read="^.*")
+    assert client.payloads() == []
 
 
 @pytest.mark.parametrize("stored", [False, True])
