@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::block_in_place;
 
-/// The pause after a node's import has failed.
-const RETRY: Duration = Duration::from_secs(5);
+/// The pause after a file could not be applied.
+pub(super) const RETRY: Duration = Duration::from_secs(5);
 
 fn with_file<T: Default>(
     file: &Path,
@@ -49,8 +49,9 @@ pub(super) fn import(
     (broker, bridges): (&Broker, &Bridges),
     (node, users): (&str, &UserList),
 ) -> Result<(), StartError> {
-    // The file may give permissions to a name that another user had before.
-    users.retire_earlier_users();
+    // The file may give permissions to a name that another user had before. A failure is retried in the background, and
+    // the name has none of its stored rights until then.
+    let _ = users.retire_earlier_users();
     with_file(file, || {
         let imported = import_at_start(broker.administration(), bridges, file, node, skips_unchanged)?;
         broker.definitions_applied();
@@ -76,8 +77,7 @@ pub(super) fn import(
         }
         Ok(())
     })?;
-    users.delete_default_guest();
-    Ok(())
+    users.delete_default_guest()
 }
 
 /// The same on a node, once it has joined. The majority may be away for a while, so a failure is not the end.

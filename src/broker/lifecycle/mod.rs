@@ -83,6 +83,9 @@ pub enum StartError {
     /// The system gave no random bytes. Names that can be guessed would be worse than none.
     #[error("cannot get random bytes from the OS: {0}")]
     Randomness(getrandom::Error),
+    /// The list of users replaces a `guest` that cannot be deleted.
+    #[error("cannot delete the default user guest: {0}")]
+    DefaultGuest(Box<fairlead_management::DefinitionsError>),
     /// The settings contradict each other.
     #[error(transparent)]
     Settings(#[from] SettingsError),
@@ -170,6 +173,7 @@ impl StartError {
             StartError::System(_)
             | StartError::Cluster(_)
             | StartError::Management(_)
+            | StartError::DefaultGuest(_)
             | StartError::Randomness(_)
             | StartError::DataFolder { .. }
             | StartError::Journal { .. }

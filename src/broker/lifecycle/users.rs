@@ -1,10 +1,14 @@
 //! Brings the stored users into line with the configuration's list of users.
 
+use super::StartError;
+use super::definitions::RETRY;
 use super::reload::MOST_LINES;
 use crate::config::Config;
 use fairlead_engine::Broker;
-use fairlead_engine::administration::{Command, Recording};
+use fairlead_engine::administration::{Command, Fault, Recording};
 use fairlead_engine::auth::{Authentication, GUEST};
+use std::cell::OnceCell;
+use std::error::Error;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
@@ -28,28 +32,27 @@ impl UserList {
         }
     }
 
-    /// Returns whether the command has succeeded. The next start or reload tries again.
-    fn administer(&self, command: Command) -> bool {
-        let done = block_in_place(|| {
-            Handle::current().block_on(self.broker.administration().administer(command, None))
-        });
-        done.inspect_err(|fault| tracing::warn!("the stored users do not follow the configuration: {fault}"))
-            .is_ok()
+    fn administer(&self, command: Command) -> Result<(), Fault> {
+        block_in_place(|| Handle::current().block_on(self.broker.administration().administer(command, None)))
+            .map(drop)
     }
 
-    fn record(&self, recording: Recording) -> bool {
+    fn record(&self, recording: Recording) -> Result<(), Fault> {
         let commands = self.broker.administration().records_of_users(&self.file, recording);
-        commands.into_iter().all(|command| self.administer(command))
+        commands.into_iter().try_for_each(|command| self.administer(command))
     }
 
     /// Deletes what the list hides, which a later file would otherwise revive, and what earlier users have left under its
-    /// names. Returns whether that is done.
-    pub(super) fn retire_earlier_users(&self) -> bool {
-        for (user, is_name_reused) in self.broker.administration().names_to_retire(&self.file) {
-            if !self.administer(Command::RetireUser { name: user.clone(), is_name_reused }) {
-                return false;
-            } else if is_name_reused {
-                tracing::warn!(target: "audit", audit = "change", user, "a name has returned with another password or hash; the earlier user's stored permissions are deleted, and its bridges stop");
+    /// names.
+    pub(super) fn retire_earlier_users(&self) -> Result<(), Fault> {
+        let (administration, stored) = (self.broker.administration(), OnceCell::new());
+        for (user, is_name_reused) in administration.names_to_retire(&self.file) {
+            let stored = stored.get_or_init(|| administration.permissions());
+            self.administer(Command::RetireUser { name: user.clone(), is_name_reused })?;
+            if is_name_reused {
+                // Two salted hashes can be of one password, so the operator may want these back.
+                let permissions: Vec<_> = stored.iter().filter(|it| it.user == user).collect();
+                tracing::warn!(target: "audit", audit = "change", user, ?permissions, "a name has returned with another password or hash; the earlier user's stored permissions are deleted, and its bridges stop");
             } else {
                 tracing::info!(target: "audit", audit = "change", user, "stored user or permissions replaced by the configuration");
             }
@@ -58,26 +61,21 @@ impl UserList {
     }
 
     /// Deletes a `guest` with the default password that a startup file has created.
-    pub(super) fn delete_default_guest(&self) {
-        if !self.replaces_guest {
-            return;
+    pub(super) fn delete_default_guest(&self) -> Result<(), StartError> {
+        let delete = || fairlead_management::delete_default_guest(self.broker.administration());
+        if self.replaces_guest
+            && block_in_place(delete).map_err(|error| StartError::DefaultGuest(Box::new(error)))?
+        {
+            tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users");
         }
-        match block_in_place(|| fairlead_management::delete_default_guest(self.broker.administration())) {
-            Ok(true) => {
-                tracing::info!(target: "audit", audit = "change", "default user guest deleted, because the configuration lists users")
-            }
-            Ok(false) => {}
-            Err(error) => tracing::warn!("the default user guest could not be deleted: {error}"),
-        }
+        Ok(())
     }
 
-    fn apply(&self) {
+    fn apply(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
         let administration = self.broker.administration();
-        // A record would hide that a retirement is still due.
-        if self.retire_earlier_users() {
-            self.record(Recording::All);
-        }
-        self.delete_default_guest();
+        self.delete_default_guest()?;
+        self.retire_earlier_users()?;
+        self.record(Recording::All)?;
         for (vhost, user) in administration.unused_permissions().iter().take(MOST_LINES) {
             tracing::warn!(
                 user = &**user,
@@ -85,6 +83,7 @@ impl UserList {
                 "a stored permission has no user, and applies again if the name returns with the same password"
             );
         }
+        Ok(())
     }
 
     /// Applies the whole list in the background, after the task `earlier`, so that no list is skipped.
@@ -93,8 +92,15 @@ impl UserList {
             if let Some(earlier) = earlier {
                 let _ = earlier.await;
             }
-            self.broker.joined().await;
-            let _ = spawn_blocking(move || self.apply()).await;
+            loop {
+                self.broker.joined().await;
+                let list = self.clone();
+                let Ok(Err(error)) = spawn_blocking(move || list.apply()).await else { return };
+                tracing::warn!(
+                    "the stored users do not follow the configuration, and the broker will retry: {error}"
+                );
+                tokio::time::sleep(RETRY).await;
+            }
         })
     }
 }

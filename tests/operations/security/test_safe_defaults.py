@@ -6,6 +6,7 @@ import socket
 import subprocess
 import time
 
+import pika
 import pytest
 from proton.reactor import DurableSubscription
 from proton.utils import BlockingConnection, ConnectionClosed
@@ -128,7 +129,7 @@ def test_a_name_that_returns_with_another_password_is_another_user(start, how, t
     broker.settings["users"].append(ann | {"password": "another"})
     apply()
     broker.logged("a name has returned with another password", user="ann")
-    assert permitted() == []
+    assert permitted() == [] and ".*" in str(broker.lines("a name has returned with another password"))
     until(lambda: "was deleted" in str(broker.admin("GET", "bridges", "/", "b").get("error")), "the bridge's error")
     broker.permit("ann")
     assert broker.request("PUT", api("bridges", "/", "b"), BRIDGE, basic("ann", "another"))[0] in (201, 204)
@@ -268,11 +269,34 @@ def test_a_restriction_of_the_definitions_file_returns_for_a_user_that_exists(st
     assert [it["write"] for it in broker.admin("GET", "topic-permissions")] == ["^own"]
 
 
-def test_an_export_names_the_restrictions_of_a_stored_guest(start):
+@pytest.mark.parametrize("tags", ["administrator", "management"])
+def test_an_imported_guest_keeps_its_restrictions(start, node, tags):
+    old = start()
+    old.admin("PUT", "users", "guest", password="guest", tags=tags)
+    old.permit("guest")
+    old.admin("PUT", "vhosts", "pay")
+    assert Client(node).request("POST", "definitions", old.admin("GET", "definitions"))[0] == 200
+    for _ in range(2):
+        assert node.connect().is_open
+        with pytest.raises(pika.exceptions.ProbableAccessDeniedError):
+            node.connect(virtual_host="pay")
+        node.restart(signal.SIGKILL)
+
+
+def test_the_first_import_of_a_definitions_file_changes_existing_users(start, tmp_path):
     broker = start()
-    broker.add_user("guest")
-    broker.admin("PUT", "vhosts", "pay")
-    assert "the restrictions of user 'guest'" in broker.admin("GET", "definitions")["incomplete"]
+    broker.add_user("ann", tags="administrator")
+    definitions = {
+        "users": [{"name": "ann", "password": "rotated", "tags": "management"}],
+        "permissions": [ALL | {"user": "ann", "vhost": "/", "read": "^own"}],
+    }
+    (file := tmp_path / "definitions.json").write_text(json.dumps(definitions))
+    broker.settings["definitions"] = str(file)
+    broker.configure(broker.as_yaml())
+    broker.restart(signal.SIGTERM)
+    assert broker.request("GET", "/api/whoami", headers=basic("ann"))[0] == 401
+    assert broker.request("GET", "/api/whoami", headers=basic("ann", "rotated"))[1]["tags"] == ["management"]
+    assert [it["read"] for it in broker.admin("GET", "permissions")] == ["^own"]
 
 
 def test_a_user_with_the_name_of_the_socket_has_none_of_its_rights(node):

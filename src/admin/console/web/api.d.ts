@@ -544,6 +544,7 @@ export interface ExportedQueue {
 
 export interface ExportedUser {
   fairlead_limits?: Limits;
+  fairlead_restricted?: boolean;
   fairlead_scram?: string;
   hashing_algorithm?: string;
   limits: Limits;

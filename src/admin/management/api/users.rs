@@ -158,7 +158,7 @@ pub(crate) async fn put(
     let NewUser { credentials, tags, previous_password_seconds: overlap_seconds, close_connections } =
         body.parse()?;
     let secret = secret(credentials)?;
-    let command = Command::PutUser { name: name.clone(), secret, tags, overlap_seconds };
+    let command = Command::PutUser { name: name.clone(), secret, tags, overlap_seconds, restricts: false };
     let stored = changes::put(&state, command, by.clone()).await?;
     if close_connections == Some(true) {
         super::connections::close_all_of(&state, name, "The user was changed, and has to log in again", &by)

@@ -130,11 +130,6 @@ impl Existing {
         without.is_some_and(|vhost| administration.may_connect(user, vhost))
     }
 
-    /// Whether a user may not use one of the virtual hosts.
-    pub(super) fn is_excluded(&self, user: &str, administration: &Administration) -> bool {
-        self.hosts.keys().any(|vhost| !administration.may_connect(user, vhost))
-    }
-
     fn compare(&self, command: &Command, administration: &Administration, trial: &mut Trial) -> Difference {
         match command {
             Command::PutVirtualHost { name, description, tags, default_queue_type, protected } => {
@@ -146,9 +141,10 @@ impl Existing {
                 };
                 compared(self.hosts.get(name.as_str()), same, Difference::Changed)
             }
-            Command::PutUser { name, secret, tags, .. } => {
+            Command::PutUser { name, secret, tags, restricts, .. } => {
                 let same = |user: &UserReport| {
-                    tags.as_ref().is_none_or(|it| **it == *user.tags)
+                    !(*restricts && user.unrestricted)
+                        && tags.as_ref().is_none_or(|it| **it == *user.tags)
                         && secret.as_ref().is_none_or(|secret| administration.has_secret(name, secret))
                 };
                 compared(self.users.get(name.as_str()), same, Difference::Changed)

@@ -206,18 +206,22 @@ fn add_administered(export: &mut Definitions, administration: &Administration) -
         if existing.is_unrestricted(&one.name, administration) {
             export.incomplete.push(format!("the unrestricted access of user '{}'", one.name));
         }
-        // The guest of a new broker keeps its access wherever an import gives it no permission.
-        // A stored administrator, such as RabbitMQ's default user, can give itself that access anyway.
-        let is_bound = one.of_configuration || !one.tags.iter().any(|tag| tag == "administrator");
-        if *one.name == *GUEST && is_bound && existing.is_excluded(GUEST, administration) {
-            export.incomplete.push(format!("the restrictions of user '{GUEST}'"));
-        }
+        let fairlead_restricted = (*one.name == *GUEST && !one.unrestricted).then_some(true);
         let User { name, tags, password_hash, hashing_algorithm, limits, .. } = User::new(&one, &limits);
         let (limits, fairlead_limits) =
             split_limits(limits.unwrap_or_default(), ["max-connections", "max-channels"]);
         // An unknown hash is omitted, because an empty one would remove the password when the file is imported.
         let (password_hash, hashing_algorithm) = (password_hash.flatten(), hashing_algorithm.flatten());
-        ExportedUser { name, tags, password_hash, hashing_algorithm, fairlead_scram, limits, fairlead_limits }
+        ExportedUser {
+            name,
+            tags,
+            password_hash,
+            hashing_algorithm,
+            fairlead_scram,
+            fairlead_restricted,
+            limits,
+            fairlead_limits,
+        }
     });
     export.users = Some(Serialised::all(users)?);
     // A configuration may name a virtual host that does not exist yet, which an import would refuse.

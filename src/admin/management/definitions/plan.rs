@@ -38,11 +38,11 @@ impl Step {
     fn of(self, command: Command) -> Option<Command> {
         match (self, command) {
             (Step::Skip, _) => None,
-            (Step::OnlySecret, Command::PutUser { name, secret, .. }) => {
-                Some(Command::PutUser { name, secret, tags: None, overlap_seconds: None })
+            (Step::OnlySecret, Command::PutUser { name, secret, restricts, .. }) => {
+                Some(Command::PutUser { name, secret, tags: None, overlap_seconds: None, restricts })
             }
-            (Step::OnlyTags, Command::PutUser { name, tags, .. }) => {
-                Some(Command::PutUser { name, secret: None, tags, overlap_seconds: None })
+            (Step::OnlyTags, Command::PutUser { name, tags, restricts, .. }) => {
+                Some(Command::PutUser { name, secret: None, tags, overlap_seconds: None, restricts })
             }
             (Step::WithoutNode, Command::DeclareQueue { vhost, name, mut settings }) => {
                 settings.arguments.retain(|it| it.name != NODE_ARGUMENT);

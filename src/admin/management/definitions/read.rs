@@ -33,6 +33,8 @@ const OWN_BRIDGES: &str = "fairlead_bridges";
 const OWN_FORMAT: &str = "fairlead_format";
 /// The field of a user for a password that has no hash in RabbitMQ's format.
 const OWN_VERIFIERS: &str = "fairlead_scram";
+/// The field of a `guest` that has only its permissions.
+const OWN_RESTRICTION: &str = "fairlead_restricted";
 /// The field of a queue that has the defaults of RabbitMQ 4's quorum queues.
 const QUORUM_DEFAULTS: &str = "rabbitmq_4_quorum_defaults";
 /// Unlike `PUT`, definitions declare durable objects by default, as in RabbitMQ.
@@ -557,7 +559,8 @@ impl Reader {
         let old_tag = fields.flag("administrator")?.then(|| vec!["administrator".to_owned()]);
         let tags = fields.words("tags")?.or(old_tag);
         let holder = Holder::User(name.as_str().into());
-        self.commands.push(Command::PutUser { name, secret, tags, overlap_seconds: None });
+        let restricts = fields.flag(OWN_RESTRICTION)?;
+        self.commands.push(Command::PutUser { name, secret, tags, overlap_seconds: None, restricts });
         self.limits(&holder, &fields.object("limits")?)?;
         self.limits(&holder, &fields.object(OWN_LIMITS)?)
     }

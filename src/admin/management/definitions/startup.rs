@@ -17,7 +17,7 @@ use crate::api::{Fields, subject};
 use fairlead_bridge::Bridges;
 use fairlead_bridge::service::Owner;
 use fairlead_engine::access::Holder;
-use fairlead_engine::administration::{Administration, AnnotationKey, Command};
+use fairlead_engine::administration::{Administration, AnnotationKey, Command, Thing};
 use fairlead_engine::auth::{GUEST, Secret};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,16 +26,15 @@ use std::sync::Arc;
 const TOPICS: &str = "definitions/";
 /// The topic for the digests of the changes that any node has applied last.
 const APPLIED: &str = "applied definitions/";
-/// How the names of the entries for users and their permissions begin.
-const ACCESS: [&str; 4] = ["password of ", "tags of ", "permission of ", "topic permission of "];
+/// The names of a user's entries begin with these.
+const PASSWORD_OF: &str = "password of ";
+const TAGS_OF: &str = "tags of ";
 /// The topic for the digests of the entries whose `guest` was deleted. One that an administrator creates later must stay.
 const DELETED_GUESTS: &str = "deleted guests/";
 /// The name of the digest of the whole file.
 const WHOLE_FILE: &str = "file";
 /// Marks a history that has digests for limits of -1. A stored history can lack them.
 const HAS_REMOVED_LIMITS: &str = "removed limits";
-/// Stands for the node in the imports of a single broker.
-const SINGLE_BROKER: &str = "";
 /// Stands for the node in the import of the first user. No node has a name with a space.
 pub(super) const FIRST_USER: &str = "first user";
 
@@ -48,7 +47,7 @@ struct AtStartup<'a> {
     before: Digests,
     /// The entries that any importer has recorded, with their digests. A missing one was deleted afterwards.
     imported: BTreeSet<(Arc<str>, Arc<str>)>,
-    /// Whether an entry without a digest is new. Otherwise it may have been imported without a record.
+    /// Whether an entry without a digest is new. That of a new node may be older than those of the other nodes.
     is_history_known: bool,
     now: Digests,
     applied: Digests,
@@ -81,8 +80,10 @@ impl AtStartup<'_> {
 
     /// An entry that returns to the file is new, except one for access. Otherwise one wrong file would undo revocations.
     fn note_absent_entries(&mut self) {
+        let [permission, topic] = [Thing::Permission, Thing::TopicPermission].map(|it| format!("{it} "));
+        let access = [PASSWORD_OF, TAGS_OF, &permission, &topic];
         for (name, digest) in &self.before {
-            if ACCESS.iter().any(|start| name.starts_with(start)) && !self.failed.contains(name) {
+            if access.iter().any(|start| name.starts_with(start)) && !self.failed.contains(name) {
                 self.now.entry(Arc::clone(name)).or_insert_with(|| Arc::clone(digest));
             } else if !self.now.contains_key(name) {
                 self.applied.remove(name);
@@ -119,7 +120,7 @@ impl Rules for AtStartup<'_> {
                     // The user keeps its password, so this is no change.
                     None => self
                         .before
-                        .get(&*format!("password of {name}"))
+                        .get(&*format!("{PASSWORD_OF}{name}"))
                         .map(ToString::to_string)
                         .unwrap_or_default(),
                 };
@@ -127,8 +128,8 @@ impl Rules for AtStartup<'_> {
                 let tags =
                     tags.as_ref().map(|tags| digest(tags.iter().map(|tag| format!("{tag},")).collect()));
                 return match (
-                    self.note(format!("password of {name}"), secret),
-                    tags.is_some_and(|tags| self.note(format!("tags of {name}"), tags)),
+                    self.note(format!("{PASSWORD_OF}{name}"), secret),
+                    tags.is_some_and(|tags| self.note(format!("{TAGS_OF}{name}"), tags)),
                 ) {
                     (true, true) => Step::Apply,
                     (true, false) => Step::OnlySecret,
@@ -220,8 +221,7 @@ fn inherited(administration: &Administration, whole: &str) -> Digests {
         return digests_of(administration, &same.topic);
     }
     // A new node's file may be older than those of the other members.
-    let is_member =
-        |key: &AnnotationKey| administration.has_node(key.topic[TOPICS.len()..].trim_end_matches('/'));
+    let is_member = |key: &AnnotationKey| administration.is_of_member(TOPICS, key);
     let Some(earlier) = files.keys().next_back().filter(|_| !files.keys().any(is_member)) else {
         return Digests::new();
     };
@@ -237,7 +237,7 @@ pub(super) fn has_imported(administration: &Administration, node: &str) -> bool 
 
 /// Deletes `guest` if an import at startup has created it, and its password is `guest`. Returns whether it has.
 pub(super) fn delete_default_guest(administration: &Administration) -> Result<bool, Fault> {
-    let name = format!("password of {GUEST}");
+    let name = format!("{PASSWORD_OF}{GUEST}");
     let marks: Vec<_> = (administration.annotations(TOPICS).into_iter())
         .filter(|(key, _)| *key.name == name)
         .map(|(key, digest)| AnnotationKey { topic: DELETED_GUESTS.into(), name: digest, ..key })
@@ -270,11 +270,10 @@ pub(super) fn import(
         record(administration, &topic, &recorded, &before)?;
         return Ok(Imported::default());
     }
-    let is_history_known =
-        !before.is_empty() || (node == SINGLE_BROKER && has_imported(administration, FIRST_USER));
     let mut histories = administration.annotations(TOPICS);
     let of_first_user = topic_of(FIRST_USER);
     histories.retain(|key, _| key.topic != of_first_user && node != FIRST_USER);
+    let is_history_known = !before.is_empty() || histories.is_empty();
     let applied = digests_of(administration, APPLIED);
     let mut rules = AtStartup {
         applied: applied.clone(),

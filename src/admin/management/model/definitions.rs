@@ -106,6 +106,9 @@ pub(crate) struct ExportedUser {
     /// The SCRAM verifiers of a password that has no hash in RabbitMQ's format. RabbitMQ ignores them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fairlead_scram: Option<String>,
+    /// Set for a `guest` that has only its permissions, unlike the built-in one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fairlead_restricted: Option<bool>,
     pub(crate) limits: Limits,
     /// The limits that RabbitMQ does not have.
     #[serde(skip_serializing_if = "Option::is_none")]

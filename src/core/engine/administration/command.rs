@@ -38,6 +38,8 @@ pub enum Command {
         tags: Option<Vec<String>>,
         /// How long the replaced password remains valid, if the password changes. Zero also ends an earlier overlap.
         overlap_seconds: Option<u64>,
+        /// Whether to end the access that the built-in guest has without a permission.
+        restricts: bool,
     },
     /// Delete a user with their permissions, and close their connections.
     DeleteUser {

@@ -63,7 +63,7 @@ impl Administration {
         // No node updates the records of adopted or restored data. This node's own records take precedence.
         let own_topic = record_key(&file.node, "").topic;
         let (own, mut others): (Vec<_>, Vec<_>) = before.iter().partition(|(key, _)| key.topic == own_topic);
-        others.retain(|(key, _)| !self.has_node(key.topic[LISTED_USERS.len()..].trim_end_matches('/')));
+        others.retain(|(key, _)| !self.is_of_member(LISTED_USERS, key));
         let left: BTreeMap<_, _> = (others.into_iter().chain(own))
             .filter(|(key, _)| recording == Recording::All && !file.users.contains_key(&*key.name))
             .map(|(key, it)| {

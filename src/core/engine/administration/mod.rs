@@ -130,10 +130,10 @@ impl Administration {
         matches!(command, Command::DeclareQueue { settings, .. } if self.log.names_unknown_node(settings))
     }
 
-    /// Whether the broker is part of a cluster that has a node of this name.
+    /// Whether the topic of an annotation is `prefix` with the name of a node of this broker's cluster.
     #[must_use]
-    pub fn has_node(&self, name: &str) -> bool {
-        self.log.has_node(name)
+    pub fn is_of_member(&self, prefix: &str, key: &AnnotationKey) -> bool {
+        key.topic.strip_prefix(prefix).is_some_and(|node| self.log.has_node(node.trim_end_matches('/')))
     }
 
     /// Whether this is the password or the hash that the user has. The check takes milliseconds.

@@ -122,7 +122,7 @@ impl User {
 
     /// Whether this is the built-in guest as it was created, or only a mark.
     pub(crate) fn is_default(&self) -> bool {
-        self.is_mark() || (self.built_in && *self.tags == [ADMINISTRATOR])
+        self.is_mark() || (self.built_in && !self.restricted && *self.tags == [ADMINISTRATOR])
     }
 
     /// The previous password, if it is still valid.

@@ -14,6 +14,7 @@ pub(super) fn put_user(name: &str, password: &str, tags: &[&str]) -> Command {
     let secret = Some(Secret::Password(password.into()));
     Command::PutUser {
         overlap_seconds: None,
+        restricts: false,
         name: name.to_owned(),
         secret,
         tags: Some(tags.iter().map(|it| (*it).into()).collect()),
@@ -112,8 +113,13 @@ fn a_replaced_password_stays_valid_for_the_requested_time() {
     let hand = crate::ClockHand::at(Time(1));
     let broker = super::events::broker_by(&hand);
     let set = |secret, overlap_seconds| {
-        let command =
-            Command::PutUser { name: "ann".into(), secret: Some(secret), tags: None, overlap_seconds };
+        let command = Command::PutUser {
+            name: "ann".into(),
+            secret: Some(secret),
+            tags: None,
+            overlap_seconds,
+            restricts: false,
+        };
         administer(&broker, command).unwrap()
     };
     let password = |text: &str| Secret::Password(text.into());
@@ -143,7 +149,13 @@ fn a_user_with_only_a_hash_logs_in_by_password_first_and_then_by_scram() {
     let hash: PasswordHash = HASH.parse().unwrap();
     let broker = broker_with(Settings::default());
     let secret = Some(Secret::Hash(hash));
-    let put = Command::PutUser { name: "ann".to_owned(), secret, tags: None, overlap_seconds: None };
+    let put = Command::PutUser {
+        name: "ann".to_owned(),
+        secret,
+        tags: None,
+        overlap_seconds: None,
+        restricts: false,
+    };
     assert_eq!(administer(&broker, put.clone()), Ok(Outcome::Made));
     let by_proof = || {
         broker

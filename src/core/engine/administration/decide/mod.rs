@@ -75,9 +75,13 @@ impl<'a> View<'a> {
                 *protected,
             ),
             Command::DeleteVirtualHost { name } => hosts::delete(self, name),
-            Command::PutUser { name, secret, tags, overlap_seconds } => {
-                users::put(self, name, (secret.as_ref(), credentials), tags.as_deref(), *overlap_seconds)
-            }
+            Command::PutUser { name, secret, tags, overlap_seconds, restricts } => users::put(
+                self,
+                name,
+                (secret.as_ref(), credentials),
+                (tags.as_deref(), *restricts),
+                *overlap_seconds,
+            ),
             Command::DeleteUser { name } => users::delete(self, name),
             Command::RetireUser { name, is_name_reused } => Ok(users::retire(self, name, *is_name_reused)),
             Command::PutPermission(permission) => users::put_permission(self, permission),

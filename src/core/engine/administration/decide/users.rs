@@ -76,7 +76,7 @@ pub(super) fn put(
     view: View<'_>,
     name: &str,
     (secret, credentials): (Option<&Secret>, Option<&Credentials>),
-    tags: Option<&[String]>,
+    (tags, restricts): (Option<&[String]>, bool),
     overlap_seconds: Option<u64>,
 ) -> Decided {
     let subject = Subject(Thing::User, name);
@@ -103,6 +103,7 @@ pub(super) fn put(
         });
     }
     user.previous.take_if(|_| overlap_seconds == Some(0));
+    user.restricted |= restricts;
     user.tags = tags.map_or(user.tags, Into::into);
     let loses_password = before.is_some_and(User::has_password) && !user.has_password();
     if loses_password || !user.tags.iter().any(|tag| tag == ADMINISTRATOR) {
