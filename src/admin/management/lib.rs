@@ -156,6 +156,7 @@ struct AppState {
     findings: findings::Findings,
     absences: mqtt::absences::Absences,
     samples: Arc<fairlead_engine::samples::Samples>,
+    unread: UnreadBytes,
     reading_slots: messages::Slots,
     large_publish_slots: messages::Slots,
     request_memory: RequestMemory,
@@ -212,6 +213,7 @@ pub async fn serve_websocket_port(listener: TcpListener, startup: Arc<StartupSer
 fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router {
     let request_memory = RequestMemory::new(options.request_memory, Arc::clone(&broker));
     let state = AppState {
+        unread: UnreadBytes::default(),
         reading_slots: messages::Slots::for_reading(options.request_memory),
         large_publish_slots: messages::Slots::for_large_publishes(options.request_memory),
         samples: lists::rates::start_sampling(broker.reports()),
@@ -234,7 +236,6 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
     }
     findings::start(state.clone(), listeners);
     peers::start_responding(&state);
-    let unread = (state.clone(), UnreadBytes::default());
     let api = routes::api()
         .into_router()
         .route_layer(from_fn(preview::add_preview))
@@ -243,12 +244,12 @@ fn router(broker: Arc<Broker>, options: Options, listeners: Listeners) -> Router
         .fallback(api::not_found)
         .method_not_allowed_fallback(api::no_method)
         .layer(map_response(answers::refusal_to_json))
-        .layer(from_fn_with_state(unread.clone(), port::unread::limit_unread))
+        .layer(from_fn_with_state(state.clone(), port::unread::limit_unread))
         .layer(from_fn_with_state(state.clone(), identify));
     routes::metrics()
         .into_router()
         .route_layer(from_fn_with_state(state.clone(), metrics::names::withhold))
-        .layer(from_fn_with_state(unread, port::unread::limit_unread))
+        .layer(from_fn_with_state(state.clone(), port::unread::limit_unread))
         .merge(routes::probes().into_router())
         .method_not_allowed_fallback(api::no_method)
         .merge(api)

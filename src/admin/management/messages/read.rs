@@ -11,6 +11,7 @@ use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use crate::model::Serialised;
 use crate::openapi::schemas::one_of;
+use crate::port::unread::check_room;
 use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -267,6 +268,7 @@ pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Fa
     let QueueRequest { state, caller, vhost, queue, body: Get { options, ackmode: outcome } } = request;
     let mut listing = Listing::new(options);
     let _slot = state.reading_slots.take().await?;
+    check_room(&state, &caller)?;
     let mut session = Session::open(&state, &caller, vhost)?;
     while listing.room() > 0
         && let Some(received) = session.get(&queue).await?
@@ -282,7 +284,12 @@ pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Fa
 pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed>, Failure> {
     let QueueRequest { state, caller, vhost, queue, body } = request;
     let session = Session::open(&state, &caller, vhost)?;
-    state.reading_slots.run(list(session, queue, body)).await.map(Json)
+    let slots = state.reading_slots.clone();
+    let work = async move {
+        check_room(&state, &caller)?;
+        list(session, queue, body).await
+    };
+    slots.run(work).await.map(Json)
 }
 
 async fn list(mut session: Session, queue: String, request: Browse) -> Result<Browsed, Failure> {

@@ -53,6 +53,8 @@ const CLOSING_CONNECTIONS: usize = 1024;
 const CLOSING_TIME: Duration = Duration::from_secs(1);
 /// How long a client may take to send the head of a request, including its silence before it.
 const HEADER_TIME: Duration = Duration::from_secs(30);
+/// The read buffer of a connection, which no budget counts. It also limits the head of a request.
+const BUFFER_BYTES: usize = 128 << 10;
 /// How long a connection may last. A client that wants more connects again.
 const CONNECTION_TIME: Duration = Duration::from_secs(300);
 /// How long to wait after the system had no socket for a new connection.
@@ -184,6 +186,7 @@ async fn answer(
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIME)
+        .max_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     let mut connection = pin!(connection);

@@ -49,12 +49,23 @@ impl UnreadBytes {
 
     /// Waits until another answer may be made.
     async fn wait_for_room(&self, party: &Party, limit: u64) {
-        let has_room = |all: &HashMap<Party, usize>| {
-            !all.contains_key(party) || (all.values().sum::<usize>() as u64) < limit
-        };
         // This fails only when there is no sender, and `self` is one.
-        let _ = self.0.subscribe().wait_for(has_room).await;
+        let _ = self.0.subscribe().wait_for(|all| has_room(all, party, limit)).await;
     }
+}
+
+fn has_room(all: &HashMap<Party, usize>, party: &Party, limit: u64) -> bool {
+    !all.contains_key(party) || (all.values().sum::<usize>() as u64) < limit
+}
+
+fn limit_of(state: &AppState) -> u64 {
+    budget::HTTP_RESPONSES.of(state.broker.memory().limit()).min(MAX_UNREAD)
+}
+
+/// Checks again for a request that has waited for its turn, during which the earlier ones have made their answers.
+pub(crate) fn check_room(state: &AppState, caller: &Caller) -> Result<(), Fault> {
+    let party = caller.party(state);
+    has_room(&state.unread.0.borrow(), &party, limit_of(state)).ok_or(Fault::TooMuchUnread)
 }
 
 impl AsRef<[u8]> for Sending {
@@ -74,17 +85,18 @@ impl Drop for Sending {
 
 /// Middleware that makes a request wait until there is room for its answer, and counts the answer.
 pub(crate) async fn limit_unread(
-    State((state, unread)): State<(AppState, UnreadBytes)>,
+    State(state): State<AppState>,
     request: Request,
     next: Next,
 ) -> Result<Response, Fault> {
     let party = request.extensions().get::<Caller>().map_or(Party::Anonymous, |caller| caller.party(&state));
-    let limit = budget::HTTP_RESPONSES.of(state.broker.memory().limit()).min(MAX_UNREAD);
-    timeout(MAX_WAIT, unread.wait_for_room(&party, limit)).await.map_err(|_| Fault::TooMuchUnread)?;
+    timeout(MAX_WAIT, state.unread.wait_for_room(&party, limit_of(&state)))
+        .await
+        .map_err(|_| Fault::TooMuchUnread)?;
     let (head, body) = next.run(request).await.into_parts();
     // All answers are completely in memory already.
     let answer = to_bytes(body, usize::MAX).await.map_err(|_| Fault::Ending)?;
-    Ok(Response::from_parts(head, Body::from(unread.send(party, answer))))
+    Ok(Response::from_parts(head, Body::from(state.unread.send(party, answer))))
 }
 
 #[cfg(test)]
