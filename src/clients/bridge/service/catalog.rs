@@ -106,6 +106,8 @@ impl Bridge {
 #[derive(Default)]
 pub(super) struct Catalog {
     pub(super) bridges: BTreeMap<Key, Arc<Bridge>>,
+    /// The deleted bridges after which no node has cleaned up yet.
+    pub(super) deleted: Vec<Arc<Bridge>>,
     /// Whether federation links were left out because of `limits.bridges`.
     pub(super) is_truncated: bool,
     /// The stored bridges that do not run, because the configuration file has a route with their name.
@@ -131,7 +133,12 @@ impl Catalog {
         let (mut builder, mut catalog) =
             (Builder { broker, definitions, settings, bridges: BTreeMap::new() }, Catalog::default());
         builder.add_configured();
-        catalog.hidden = builder.add_stored(identity);
+        catalog.hidden = builder.add_stored(identity, |component| {
+            definitions.records(component).into_iter().map(|(key, (record, _))| (key, record))
+        });
+        let mut deleted = Builder { broker, definitions, settings, bridges: BTreeMap::new() };
+        deleted.add_stored(identity, |component| store::deleted(broker, component));
+        catalog.deleted = deleted.bridges.into_values().map(Arc::new).collect();
         builder.add_qpid_routes();
         let upstreams = definitions.records(Component::Upstream);
         for vhost in upstreams.keys().map(|(vhost, _)| vhost).collect::<BTreeSet<_>>() {
@@ -223,10 +230,14 @@ impl Builder<'_> {
     }
 
     /// Returns the bridges whose names are taken.
-    fn add_stored(&mut self, identity: &str) -> BTreeSet<Key> {
+    fn add_stored<R: Iterator<Item = (Key, Record)>>(
+        &mut self,
+        identity: &str,
+        records: impl Fn(Component) -> R,
+    ) -> BTreeSet<Key> {
         let mut hidden = BTreeSet::new();
-        for component in [Component::Bridge, Component::Shovel] {
-            for (key, (record, _)) in self.definitions.records(component) {
+        for component in store::SINGLE_BRIDGES {
+            for (key, record) in records(component) {
                 let route =
                     self.definitions.reveal(component, &key, &record).and_then(|value| match component {
                         Component::Shovel => shovel::route(&value, (&key.0, &key.1), identity),

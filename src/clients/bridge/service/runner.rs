@@ -174,6 +174,9 @@ pub(super) async fn clean_up(bridges: Arc<Bridges>, bridge: Arc<Bridge>, dialer:
             bridges.change_control(key, |it| *it = Control::default()).await.map_err(|it| it.to_string()),
         );
     }
+    if let changes @ [_, ..] = &store::forget_deleted(broker, key)[..] {
+        result = result.and(store::write(broker, changes.to_vec()).await.map_err(|it| it.to_string()));
+    }
     if let Err(error) = result {
         tracing::warn!(vhost, bridge = name, error, "cannot delete the stored state of a deleted bridge");
     }

@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | `definitions/COMPONENT` | The definition's name | [`Record`] |
 //! | `holds/COMPONENT` | The definition's name | `true`, from a restore until the definition is resumed |
+//! | `deleted/COMPONENT` | The bridge's name | Its last [`Record`], until a node has deleted its buffer queue |
 //! | `controls` | The bridge's name | [`Control`] |
 //! | `bindings/DIGEST/`, with a digest of the bridge's name | A digest of the binding | [`Binding`] |
 
@@ -22,6 +23,8 @@ use serde_json::Value as Json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The components whose definitions are one bridge each, of the same name.
+pub(super) const SINGLE_BRIDGES: [Component; 2] = [Component::Bridge, Component::Shovel];
 /// The most bindings in one change, because a cluster takes changes of a limited size.
 const BINDINGS_PER_CHANGE: usize = 100;
 
@@ -76,6 +79,10 @@ pub(super) fn record_key(component: Component, key: &Key) -> AnnotationKey {
     key_in(&format!("definitions/{}", component.name()), key)
 }
 
+pub(super) fn deleted_key(component: Component, key: &Key) -> AnnotationKey {
+    key_in(&format!("deleted/{}", component.name()), key)
+}
+
 /// The key of a definition's hold. It is `None` if `record` is not the key of a definition.
 pub(super) fn hold_key(record: &AnnotationKey) -> Option<AnnotationKey> {
     let component = record.topic.strip_prefix(BRIDGE_TOPICS)?.strip_prefix("definitions/")?;
@@ -116,9 +123,23 @@ fn all_in(broker: &Broker, topic: &Arc<str>) -> impl Iterator<Item = (Key, Arc<s
         .map(|(key, json)| ((key.vhost, key.name), json))
 }
 
+fn records_in(broker: &Broker, topic: &Arc<str>) -> impl Iterator<Item = (Key, Record)> + use<> {
+    all_in(broker, topic).filter_map(|(key, json)| Some((key, serde_json::from_str(&json).ok()?)))
+}
+
 pub(super) fn records(broker: &Broker, component: Component) -> impl Iterator<Item = (Key, Record)> + use<> {
-    let all = all_in(broker, &record_key(component, &Key::default()).topic);
-    all.filter_map(|(key, json)| Some((key, serde_json::from_str(&json).ok()?)))
+    records_in(broker, &record_key(component, &Key::default()).topic)
+}
+
+/// The deleted bridges after which no node has cleaned up yet.
+pub(super) fn deleted(broker: &Broker, component: Component) -> impl Iterator<Item = (Key, Record)> + use<> {
+    records_in(broker, &deleted_key(component, &Key::default()).topic)
+}
+
+/// The changes that forget the deleted bridge of this name.
+pub(super) fn forget_deleted(broker: &Broker, key: &Key) -> Vec<Change> {
+    let keys = SINGLE_BRIDGES.into_iter().map(|component| deleted_key(component, key));
+    keys.filter(|key| broker.administration().annotation(key).is_some()).map(|key| (key, None)).collect()
 }
 
 /// The number of stored definitions of all components.

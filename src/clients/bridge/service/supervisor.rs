@@ -136,15 +136,33 @@ impl Supervisor {
         }
         self.hidden.clone_from(&catalog.hidden);
         if broker.is_node()
-            && !catalog.bridges.is_empty()
+            && !(catalog.bridges.is_empty() && catalog.deleted.is_empty())
             && self.asked_nodes.is_none_or(|it| it.elapsed() >= ASK_NODES_EVERY)
         {
             self.nodes.refresh(&broker).await;
             self.asked_nodes = Some(Instant::now());
         }
+        self.adopt_deleted(&catalog, &identity);
         self.remove_deleted(&catalog, &identity);
         catalog.bridges.values().for_each(|bridge| self.reconcile(bridge, &identity));
         self.publish();
+    }
+
+    /// Takes over the deleted bridges whose nodes have not cleaned up after them.
+    fn adopt_deleted(&mut self, catalog: &Catalog, identity: &Arc<str>) {
+        for bridge in catalog.deleted.iter().filter(|it| !catalog.bridges.contains_key(&it.key)) {
+            let launch = launch_of(&self.bridges, bridge, identity);
+            if self.nodes.is_placed_on(
+                &self.node,
+                bridge,
+                launch.as_ref().map(|it| &*it.job),
+                &self.bridges.broker,
+            ) {
+                // A restore may have paused it.
+                let slot = Slot { is_held: bridge.paused, ..Slot::new(bridge) };
+                self.slots.entry(bridge.key.clone()).or_insert(slot);
+            }
+        }
     }
 
     fn remove_deleted(&mut self, catalog: &Catalog, identity: &Arc<str>) {
@@ -182,14 +200,7 @@ impl Supervisor {
         if let Some(error) = bridge.problem().filter(|_| !is_known) {
             tracing::warn!(vhost = &*bridge.key.0, bridge = &*bridge.key.1, error, "a bridge cannot run");
         }
-        let new = || Slot {
-            bridge: Arc::clone(bridge),
-            status: Arc::default(),
-            task: None,
-            is_placed: true,
-            is_held: false,
-        };
-        let slot = self.slots.entry(bridge.key.clone()).or_insert_with(new);
+        let slot = self.slots.entry(bridge.key.clone()).or_insert_with(|| Slot::new(bridge));
         let was_held = std::mem::replace(&mut slot.is_held, bridges.is_held(bridge));
         if slot.is_held && !was_held {
             tracing::warn!(
@@ -240,6 +251,16 @@ impl Supervisor {
 }
 
 impl Slot {
+    fn new(bridge: &Arc<Bridge>) -> Slot {
+        Slot {
+            bridge: Arc::clone(bridge),
+            status: Arc::default(),
+            task: None,
+            is_placed: true,
+            is_held: false,
+        }
+    }
+
     fn stop(&mut self) {
         self.task.iter_mut().for_each(|task| task.running = None);
     }

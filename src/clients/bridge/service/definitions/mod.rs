@@ -399,6 +399,17 @@ impl Definitions {
         Ok(())
     }
 
+    /// A later bridge with the same name must not inherit a pause. The bridge's node may be down, or crash before it has deleted
+    /// the buffer queue.
+    fn changes_of_deletion(&self, component: Component, key: &Key) -> Vec<store::Change> {
+        let is_hidden = self.settings.load().routes.iter().any(|it| it.key == *key);
+        let last = self.find(component, key).map(|(record, _)| record).filter(|_| !is_hidden);
+        vec![
+            store::change::<Control>(store::control_key(key), None),
+            store::change(store::deleted_key(component, key), last.as_ref()),
+        ]
+    }
+
     pub(super) async fn replace(
         &self,
         component: Component,
@@ -408,9 +419,11 @@ impl Definitions {
     ) -> Result<(), StoreError> {
         if is_durable {
             let mut changes = vec![store::change(store::record_key(component, key), record.as_ref())];
-            // A later bridge with the same name must not inherit a pause.
-            if record.is_none() && matches!(component, Component::Bridge | Component::Shovel) {
-                changes.push(store::change::<Control>(store::control_key(key), None));
+            if store::SINGLE_BRIDGES.contains(&component) {
+                changes.extend(match record {
+                    Some(_) => store::forget_deleted(&self.broker, key),
+                    None => self.changes_of_deletion(component, key),
+                });
             }
             store::write(&self.broker, changes).await?;
         } else if let Some(record) = record {
