@@ -69,16 +69,26 @@ impl Store {
         mut each: impl FnMut(usize, Result<WholeMessage<'_>, ReadError>),
     ) {
         let mut index = 0;
-        self.visit_payloads(positions, |position, payload| {
-            let read = payload.and_then(|payload| {
-                let message = StoredMessage::decode(payload).ok_or(ReadError::NotFound(position))?;
-                Ok((message.read_body(|part| self.journal.read_with_retries(part))?, message))
-            });
-            match read {
+        self.visit_records(positions, |read| {
+            match read.and_then(|it| Ok((it.read_body(|part| self.journal.read_with_retries(part))?, it))) {
                 Ok((body, message)) => each(index, Ok((&message, &body))),
                 Err(error) => each(index, Err(error)),
             }
             index += 1;
+        });
+    }
+
+    /// The same without the bodies that are stored apart.
+    pub(super) fn visit_records(
+        &self,
+        positions: impl IntoIterator<Item = u64>,
+        mut each: impl FnMut(Result<StoredMessage<'_>, ReadError>),
+    ) {
+        self.visit_payloads(positions, |position, payload| {
+            each(
+                payload
+                    .and_then(|payload| StoredMessage::decode(payload).ok_or(ReadError::NotFound(position))),
+            );
         });
     }
 

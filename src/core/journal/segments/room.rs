@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::journal::{Journal, Shared};
+use crate::journal::{Journal, Shared, Space};
+use crate::segments::{Segment, State};
 
 /// What claimed records do to the live bytes. All but one purpose leave the space for the next checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +23,10 @@ pub enum Purpose {
     /// They are about to be released, together with those that they replace. They must begin where growth may. That room
     /// ends with a segment, which cannot be recycled before a record has begun the next one.
     Drain,
-    /// Their owner cannot free space without them. This leaves an eighth of the reserve, for settlements.
+    /// Their owner cannot free space without them. This leaves the room for a compaction that can begin.
     Release,
+    /// They are copies that free a segment. This leaves an eighth of the reserve, for settlements.
+    Compaction,
 }
 
 /// The positions at which the claims of each [`Purpose`] end.
@@ -120,13 +123,30 @@ impl Drop for Claim {
 fn room_for(shared: &Shared, purpose: Purpose, claimed: u64) -> Option<u64> {
     let (room, next) = (&shared.room, shared.next.load(Ordering::Acquire));
     let before = |end: &AtomicU64| end.load(Ordering::Relaxed).saturating_sub(next).checked_sub(claimed);
+    let beside_compaction = || before(&room.release_end).map(|room| room - for_compaction(shared, room));
     match purpose {
         Purpose::Growth => before(&room.growth_end),
         Purpose::SmallGrowth => before(&room.small_growth_end),
         Purpose::Move => before(&room.move_end),
-        Purpose::Drain => before(&room.growth_end).filter(|it| *it > 0).and(before(&room.release_end)),
-        Purpose::Release => before(&room.release_end),
+        Purpose::Drain => before(&room.growth_end).filter(|it| *it > 0).and_then(|_| beside_compaction()),
+        Purpose::Release => beside_compaction(),
+        Purpose::Compaction => before(&room.release_end),
     }
+}
+
+/// The part of `room` that is left to compaction, which enlarges the room. 0 if none is urgent, or none fits.
+#[cold]
+fn for_compaction(shared: &Shared, room: u64) -> u64 {
+    let (space, table) = (shared.space(), shared.table.read());
+    let can_be_copied = |it: &Segment| {
+        it.state == State::Sealed
+            && it.is_sparse(space)
+            && !it.is_damaged()
+            && with_padding(it.counts.live_bytes()) <= room
+    };
+    let is_due =
+        space != Space::Enough && table.iter().any(|it| it.counts.live_bytes() > 0 && can_be_copied(it));
+    if is_due { with_padding(shared.options.segment_size).min(room) } else { 0 }
 }
 
 impl Journal {

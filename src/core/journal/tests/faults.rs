@@ -467,6 +467,6 @@ fn moves_leave_room_for_the_compaction_of_a_whole_segment() {
 
     let (journal, mut moves) = (&opened.journal, opened.journal.claim());
     assert!(moves.add(journal.room_for(Purpose::Move), Purpose::Move) && !moves.add(1, Purpose::Move));
-    assert!(journal.claim().add(segment + segment / 8, Purpose::Release));
+    assert!(journal.claim().add(segment + segment / 8, Purpose::Compaction));
     assert!(journal.claim().add(1000, Purpose::Drain));
 }

@@ -109,11 +109,16 @@ impl Allowance {
         }
     }
 
-    /// Whether a message of this size may be read or become a dead letter. If so, it is counted.
+    /// Whether a message of this size may be read or copied. If so, it is counted.
     pub(crate) fn reserve(&mut self, size: u32) -> bool {
         let fits = u64::from(size) <= self.largest_read;
         self.lacks_bytes |= !fits;
-        let is_admitted = fits && self.admits_any() && self.admits(size);
+        fits && self.reserve_shared(size)
+    }
+
+    /// The same for a message in memory that becomes a letter. That shares its body, and may be the only way to free it.
+    pub(crate) fn reserve_shared(&mut self, size: u32) -> bool {
+        let is_admitted = self.admits_any() && self.admits(size);
         if is_admitted {
             self.spend(size);
         }

@@ -5,22 +5,20 @@
 //! position. Messages in pages are copied with their page. Recovery still reads the old copies, so they are
 //! released only after a checkpoint refers to the new copies.
 
+mod bodies;
 pub(super) mod contents;
 pub(super) mod measurement;
 
-use super::queue_log::QueueLog;
-use super::shared_bodies::SHARE_FROM;
+use super::queue_log::{Log, QueueLog};
 use super::{SPILLED, Store, if_present, kind, message_records};
 use crate::store::live_state::LiveState;
 use crate::store::records::entries::Page;
-use crate::store::records::message::{BodyAt, StoredMessage, WHOLE_BODY};
-use bytes::Bytes;
+use bodies::{Bodies, MessageToCopy};
 use contents::{Owner, SegmentContents};
-use fairlead_journal::{Claim, Kind, Part, Purpose, ReadError, SegmentId, Space, StreamId, with_padding};
+use fairlead_journal::{Claim, Purpose, ReadError, SegmentId, Space, StreamId, with_padding};
 use fairlead_kernel::queue::{Queue, SavedEntry};
 use fairlead_kernel::{Sequence, Time};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::Range;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A segment is copied when it has lost few of its live records for this long.
@@ -35,25 +33,6 @@ pub(super) struct Schedule {
     emptying: BTreeMap<SegmentId, (u64, Time)>,
     /// Segments that were copied since the last checkpoint.
     pub(super) copied: BTreeSet<SegmentId>,
-}
-
-/// Bodies that are copied out of a segment. One that several messages share is copied once.
-struct Bodies {
-    /// The positions of the segment.
-    from: Range<u64>,
-    /// New positions of copied bodies, by their old ones.
-    copied: HashMap<Box<[u64]>, Box<[u64]>>,
-    /// The room for the others. A compaction that dead letters have left no room to finish would free nothing.
-    claim: Claim,
-}
-
-/// A message that is to be copied, with its body.
-struct MessageToCopy<'m> {
-    /// The message's present position.
-    from: u64,
-    message: &'m StoredMessage<'m>,
-    /// The body, if it is not in the message's record.
-    body: &'m [Bytes],
 }
 
 /// Copies the live records of a segment to the end of the journal.
@@ -89,17 +68,24 @@ impl<'a, L: LiveState> Compactor<'a, L> {
         let Some(range) = store.journal.range_of(segment) else { return Ok(()) };
         let SegmentContents { queues, messages, pages } = SegmentContents::collect(self.state, &range);
         let claim = store.claim_copies(segment).unwrap_or_else(|| store.claim());
-        let mut bodies = Bodies { from: range, copied: HashMap::new(), claim };
+        let mut bodies = Bodies::new(store, range, claim);
         let (mut owners, mut failed) = (messages.iter(), Ok(()));
         // The messages are close together, so many are read at once.
-        store.visit_messages(messages.keys().copied(), |_, read| {
+        store.visit_records(messages.keys().copied(), |read| {
             let (Some((from, (queue, owner))), Ok(())) = (owners.next(), &failed) else { return };
-            // A message that is not there has been settled meanwhile.
-            failed = if_present(read).map(|read| {
-                let Some((message, body)) = read else { return };
-                let copied = MessageToCopy { from: *from, message, body };
-                self.copy_message(&queues[*queue].1, *owner, &copied, &mut bodies, now);
+            let cell = &queues[*queue].1;
+            let copied = read.and_then(|message| {
+                let stream =
+                    || self.state.with_log(cell, |queue, log| stream_of((*owner, *from), queue, log));
+                if let Some(copy) = bodies.prepare((*from, &message), stream, self.state)? {
+                    self.state
+                        .step(cell, now, |queue, log| relocate(*owner, copy, &mut bodies, (queue, log)));
+                    self.state.keep_pace_with_disk();
+                }
+                Ok(())
             });
+            // A message that is not there has been settled meanwhile.
+            failed = if_present(copied).map(drop);
         });
         failed?;
         for (queue, stream, page) in pages {
@@ -109,32 +95,13 @@ impl<'a, L: LiveState> Compactor<'a, L> {
         Ok(())
     }
 
-    /// Copy a message that was read from its old place.
-    fn copy_message(
-        &self,
-        cell: &L::Queue,
-        owner: Owner,
-        copied: &MessageToCopy<'_>,
-        bodies: &mut Bodies,
-        now: Time,
-    ) {
-        self.state.step(cell, now, |queue, log| {
-            let Some(log) = log.journal_mut() else { return };
-            match owner {
-                Owner::Entry(sequence) => log.relocate_message(queue, sequence, copied, bodies),
-                Owner::Transaction(number) => log.relocate_part(queue, number, copied, bodies),
-            }
-        });
-        self.state.keep_pace_with_disk();
-    }
-
     /// Write a page again, with copies of those of its messages that are in the segment.
     fn copy_page(
         &self,
         store: &Store,
         (stream, cell): (StreamId, &L::Queue),
         page: u64,
-        bodies: &mut Bodies,
+        bodies: &mut Bodies<'_>,
     ) -> Result<(), ReadError> {
         // A page that is not there was read into memory, or is gone.
         let Some(Page { mut entries, mut parts }) = if_present(store.read_page(page))? else { return Ok(()) };
@@ -146,7 +113,7 @@ impl<'a, L: LiveState> Compactor<'a, L> {
                 continue;
             }
             let stream = if entry.is_spilled { SPILLED } else { stream };
-            match store.copy_message_of_page(stream, entry, bodies) {
+            match self.copy_message_of_page(store, stream, entry, bodies) {
                 // The journal has no room, or takes no more records.
                 Ok((0, _)) if new.is_empty() && failed.is_none() => return Ok(()),
                 Ok((0, _)) => break,
@@ -178,6 +145,24 @@ impl<'a, L: LiveState> Compactor<'a, L> {
         store.checkpoints.bring_forward(store.journal.next());
         Ok(())
     }
+
+    /// Copy a message of a page. The copy has the entry's sequence, by which a salvage finds it without the page.
+    fn copy_message_of_page(
+        &self,
+        store: &Store,
+        stream: StreamId,
+        entry: &SavedEntry,
+        bodies: &mut Bodies<'_>,
+    ) -> Result<(u64, Box<[u64]>), ReadError> {
+        let mut result = Ok((0, Box::default()));
+        store.visit_records([entry.position], |read| {
+            result = read.and_then(|message| {
+                let copy = bodies.prepare((entry.position, &message), || Some(stream), self.state)?;
+                Ok(copy.map_or_default(|copy| bodies.append((stream, kind::COPY), (entry.sequence, 0), copy)))
+            });
+        });
+        result
+    }
 }
 
 impl Store {
@@ -199,133 +184,53 @@ impl Store {
     }
 
     fn claim_copies(&self, segment: SegmentId) -> Option<Claim> {
-        self.claim_with_reserve(self.journal.live_bytes_of(segment))
-    }
-
-    /// Copy a message of a page. The copy has the entry's sequence, by which a salvage finds it without the page.
-    fn copy_message_of_page(
-        &self,
-        stream: StreamId,
-        entry: &SavedEntry,
-        bodies: &mut Bodies,
-    ) -> Result<(u64, Box<[u64]>), ReadError> {
-        let (from, mut result) = (entry.position, Ok((0, Box::default())));
-        self.visit_messages([from], |_, read| {
-            result = read.map(|(message, body)| {
-                let copied = MessageToCopy { from, message, body };
-                self.append_copy((stream, kind::COPY), (entry.sequence, 0), &copied, bodies)
-            });
-        });
-        result
-    }
-
-    /// Append a copy of a message. Returns its position, or 0 if the journal has no room or takes no more
-    /// records, and the positions of its body if that is not in the same record.
-    fn append_copy(
-        &self,
-        (stream, kind): (StreamId, Kind),
-        (sequence, transaction): (Sequence, u64),
-        copied: &MessageToCopy<'_>,
-        bodies: &mut Bodies,
-    ) -> (u64, Box<[u64]>) {
-        let MessageToCopy { from, message, body } = copied;
-        let length = message.body().len() + body.iter().map(Bytes::len).sum::<usize>();
-        let before = if message.parts.is_empty() { &[*from][..] } else { &message.parts };
-        // The record at `from` may be the damaged one that this message has replaced.
-        let reusable = (!message.parts.is_empty()).then(|| bodies.body_elsewhere(before)).flatten();
-        if let Some(at) = bodies.copied.get(before).cloned().or(reusable).filter(|at| self.refer_to(at)) {
-            let place = BodyAt::Shared { at: &at, length: length as u64 };
-            let payload = message.moved(sequence, transaction, place);
-            return (self.append_live(stream, kind, &[Part::Slice(&payload)]), at);
-        }
-        // A body in parts is copied as a whole, so it can be much larger than the segment.
-        if !bodies.claim.cover(with_padding(length as u64), Purpose::Release) {
-            return (0, Box::default());
-        }
-        let parts: Box<[u64]> = if length > WHOLE_BODY {
-            body.iter().map(|part| self.append_live(stream, kind::BODY, &[Part::Shared(part)])).collect()
-        } else {
-            Box::default()
-        };
-        let place = if parts.is_empty() { BodyAt::Here } else { BodyAt::Parts(&parts) };
-        let payload = message.moved(sequence, transaction, place);
-        let mut pieces = vec![Part::Slice(&payload)];
-        if parts.is_empty() {
-            pieces.push(Part::Slice(message.body()));
-            pieces.extend(body.iter().map(Part::Shared));
-        }
-        let to = self.append_live(stream, kind, &pieces);
-        bodies.claim.spend(with_padding((length + payload.len()) as u64));
-        if length >= SHARE_FROM && to != 0 {
-            let at = if parts.is_empty() { [to].into() } else { parts.clone() };
-            bodies.copied.insert(before.into(), at);
-        }
-        (to, parts)
+        let mut claim = self.claim();
+        claim.add(with_padding(self.journal.live_bytes_of(segment)), Purpose::Compaction).then_some(claim)
     }
 }
 
-impl Bodies {
-    /// Where a body is that needs no new copy, because it is in another segment.
-    fn body_elsewhere(&self, before: &[u64]) -> Option<Box<[u64]>> {
-        (!before.iter().any(|part| self.from.contains(part))).then(|| before.into())
+/// The stream for the copy of the message at `from`. `None` if its owner has ended, or the message has moved.
+fn stream_of((owner, from): (Owner, u64), queue: &mut Queue, log: &mut Log) -> Option<StreamId> {
+    let stream = log.journal_mut()?.stream;
+    match owner {
+        Owner::Entry(sequence) => {
+            let contents = queue.contents_mut();
+            let is_there = contents.position_of(sequence) == Some(from);
+            is_there.then(|| if contents.is_spilled(sequence) { SPILLED } else { stream })
+        }
+        Owner::Transaction(transaction) => (queue.state().open_transactions())
+            .any(|(number, part)| number == transaction && part.positions.contains(&from))
+            .then_some(stream),
     }
 }
 
-impl QueueLog {
-    /// Copy a message of a transaction that has not ended, unless the message is gone.
-    fn relocate_part(
-        &mut self,
-        queue: &mut Queue,
-        transaction: u64,
-        copied: &MessageToCopy<'_>,
-        bodies: &mut Bodies,
-    ) {
-        let from = copied.from;
-        let mut open = queue.state().open_transactions();
-        if !open.any(|(number, part)| number == transaction && part.positions.contains(&from)) {
-            return;
+/// Appends the copy of a message and tells its queue, if the owner still has it.
+fn relocate(
+    owner: Owner,
+    copy: MessageToCopy<'_>,
+    bodies: &mut Bodies<'_>,
+    (queue, log): (&mut Queue, &mut Log),
+) {
+    let from = copy.from;
+    let (Some(stream), Some(QueueLog { journaled, .. })) =
+        (stream_of((owner, from), queue, log), log.journal_mut())
+    else {
+        return;
+    };
+    journaled.changed = true;
+    let (to, parts) = match owner {
+        Owner::Entry(sequence) => bodies.append((stream, kind::MOVED), (sequence, from), copy),
+        Owner::Transaction(number) => {
+            bodies.append((stream, kind::PART_MOVED), (Sequence(from), number), copy)
         }
-        drop(open);
-        let to =
-            self.append_copy((self.stream, kind::PART_MOVED), (Sequence(from), transaction), copied, bodies);
-        if to != 0 {
-            queue.state_mut().part_relocated(transaction, from, to);
-        }
+    };
+    if to == 0 {
+        return;
     }
-
-    /// Copy a message of an entry, unless the entry is gone or its message has moved.
-    fn relocate_message(
-        &mut self,
-        queue: &mut Queue,
-        sequence: Sequence,
-        copied: &MessageToCopy<'_>,
-        bodies: &mut Bodies,
-    ) {
-        let from = copied.from;
-        if queue.contents_mut().position_of(sequence) != Some(from) {
-            return;
-        }
-        let stream = if queue.contents_mut().is_spilled(sequence) { SPILLED } else { self.stream };
-        let to = self.append_copy((stream, kind::MOVED), (sequence, from), copied, bodies);
-        if to != 0 {
-            // The entry still exists: the queue has been locked since it was found.
-            let _ = queue.relocated(&[(sequence, from, to)]);
-        }
-    }
-
-    /// Append the copy. Returns its position, or 0 if the journal has no room or takes no more records.
-    fn append_copy(
-        &mut self,
-        record: (StreamId, Kind),
-        of: (Sequence, u64),
-        copied: &MessageToCopy<'_>,
-        bodies: &mut Bodies,
-    ) -> u64 {
-        self.journaled.changed = true;
-        let (to, parts) = self.store.append_copy(record, of, copied, bodies);
-        if to != 0 {
-            self.journaled.add(to, parts);
-        }
-        to
+    journaled.add(to, parts);
+    match owner {
+        // The entry still exists: the queue has been locked since it was found.
+        Owner::Entry(sequence) => _ = queue.relocated(&[(sequence, from, to)]),
+        Owner::Transaction(number) => _ = queue.state_mut().part_relocated(number, from, to),
     }
 }

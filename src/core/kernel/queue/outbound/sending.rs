@@ -151,12 +151,12 @@ impl Queue {
                 turn.effects.more |= self.state.emptying;
                 return Ok(None);
             }
-            // A letter is a copy, also of a message that many queues share. One that was just read has had its turn, and would
+            // A letter counts as a copy, also of a message that many queues share. One that was just read has had its turn, and would
             // be evicted again before the next one.
             if sequence >= sendable_below
                 || contents.message(entry_index).is_none()
                 || !(contents.at(entry_index).has(LOADED)
-                    || turn.effects.allowance.reserve(contents.at(entry_index).size))
+                    || turn.effects.allowance.reserve_shared(contents.at(entry_index).size))
             {
                 return Err(());
             }
