@@ -103,7 +103,7 @@ impl MessageView<'_> {
     #[must_use]
     pub fn to_shared(&self) -> Arc<Message> {
         if let Some(shared) = self.shared
-            && shared.overlay.as_deref().map(std::ptr::from_ref) == self.overlay.map(std::ptr::from_ref)
+            && shared.overlay.as_deref() == self.overlay
         {
             return Arc::clone(shared);
         }
@@ -120,6 +120,13 @@ impl MessageView<'_> {
             },
             overlay: self.overlay.cloned().map(Box::new),
         })
+    }
+
+    /// The shared message that queues keep of this one, which has no origin id.
+    #[must_use]
+    pub fn to_shared_without_origin(&self) -> Arc<Message> {
+        let overlay = self.overlay.and_then(Overlay::without_origin);
+        MessageView { overlay: overlay.as_ref(), ..*self }.to_shared()
     }
 
     /// See [`Overlay::origin_id`].

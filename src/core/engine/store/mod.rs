@@ -50,7 +50,7 @@ pub(crate) use records::prepared_branches::BranchesByNumber;
 pub(crate) use recovered_queue::RecoveredQueue;
 pub(crate) use recovery::{Recovered, RecoveredQueues, TransactionOutcome, recover, recover_copy};
 pub use recovery::{has_belonged_to_node, holds_data, missing};
-pub(crate) use shared_bodies::{KeptBody, SHARE_FROM, with_shared_bodies};
+pub(crate) use shared_bodies::{KeptBody, SHARE_FROM, is_worth_referring_to, with_shared_bodies};
 pub use snapshot::{
     COPY_MARKER, Snapshot, SnapshotError, UNFINISHED_JOURNAL, mark_as_copy, mark_if_unopened,
 };

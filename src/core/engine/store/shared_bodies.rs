@@ -2,8 +2,9 @@
 //! them.
 
 use super::Store;
+use super::records::message::WHOLE_BODY;
 use fairlead_journal::Position;
-use fairlead_kernel::message::Message;
+use fairlead_kernel::message::{Message, MessageView};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -11,6 +12,12 @@ use std::sync::{Arc, Weak};
 /// The shortest body that is recorded once for all queues of a message. For a shorter one, reading a second
 /// record costs more than it saves.
 pub(crate) const SHARE_FROM: usize = 4096;
+
+/// Whether the successor of a message should refer to its stored body. That keeps the old head too, unless the body is in parts.
+pub(crate) fn is_worth_referring_to(message: &MessageView<'_>) -> bool {
+    let length = message.body.len();
+    length > WHOLE_BODY || length >= SHARE_FROM.max(4 * message.head.len())
+}
 
 /// Positions of bodies by the message's address, which no other message has while this one is listed. The
 /// message is not held, because one operation may bring more messages than fit into memory.
@@ -109,7 +116,6 @@ pub(super) fn find(message: &Arc<Message>) -> Option<Box<[u64]>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use fairlead_kernel::MessageView;
     use std::panic::catch_unwind;
 
     #[test]

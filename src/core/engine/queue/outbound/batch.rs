@@ -7,7 +7,7 @@ use super::routing::Route;
 use crate::model::Place;
 use crate::queue::{Placement, QueueCell, Queues, Scratch};
 use crate::runtime::COPY_OVERHEAD;
-use crate::store::{KeptBody, SHARE_FROM, with_shared_bodies};
+use crate::store::{KeptBody, is_worth_referring_to, with_shared_bodies};
 use fairlead_journal::Claim;
 use fairlead_kernel::command::NewEntry;
 use fairlead_kernel::message::Message;
@@ -45,6 +45,8 @@ struct Planned {
     local: Vec<Arc<QueueCell>>,
     remote: Vec<Arc<QueueCell>>,
     attempt: LetterAttempt,
+    /// The message as the local queues keep it.
+    shared: Arc<Message>,
     /// The stored body of its original, to which the local copies refer.
     body: Option<KeptBody>,
 }
@@ -127,7 +129,7 @@ impl Queues {
                 Placement::Remote(owner) => places.entry(owner.place).or_default().push(Arc::clone(cell)),
             }
         }
-        let is_shared = !local.is_empty() && Message::view(&letter.message).body.len() >= SHARE_FROM;
+        let is_shared = !local.is_empty() && is_worth_referring_to(&Message::view(&letter.message));
         let body = letter
             .sequence
             .filter(|_| is_shared)
@@ -149,7 +151,8 @@ impl Queues {
         attempt.reached.extend(remote.iter().map(|cell| cell.id()));
         let copy_bytes = COPY_OVERHEAD + letter.message.head.len() as u64;
         reserved.copied_bytes += (local.len() + remote.len()) as u64 * copy_bytes;
-        Some(Planned { letter, local, remote, attempt, body })
+        let shared = Message::view(&letter.message).to_shared_without_origin();
+        Some(Planned { letter, local, remote, attempt, shared, body })
     }
 
     /// Claims the disk space of the copies for this node's own queues and for observers.
@@ -216,8 +219,8 @@ impl Queues {
         let sources: Vec<Source> =
             plans.iter().map(|it| source_of(it.letter.cause, it.letter.is_kept)).collect();
         with_shared_bodies(|| {
-            for Planned { letter, body, .. } in plans.iter_mut() {
-                body.take().into_iter().for_each(|body| body.lend_to(&letter.message));
+            for Planned { shared, body, .. } in plans.iter_mut() {
+                body.take().into_iter().for_each(|body| body.lend_to(shared));
             }
             for (target, indexes) in targets.values() {
                 for run in indexes.chunk_by(|left, right| sources[*left] == sources[*right]) {
@@ -239,8 +242,12 @@ impl Queues {
         scratch: &mut Scratch,
         now: Time,
     ) {
-        let mut entries: Vec<NewEntry<'_>> =
-            indexes.iter().map(|it| self.entry_of(&plans[*it].letter)).collect();
+        let entry = |index: &usize| {
+            let mut entry = self.entry_of(&plans[*index].letter);
+            entry.message.shared = Some(&plans[*index].shared);
+            entry
+        };
+        let mut entries: Vec<NewEntry<'_>> = indexes.iter().map(entry).collect();
         // A target that was deleted meanwhile takes none.
         let refused = target.enter(self, scratch, now, |q| {
             self.admit(q, &mut entries, kind).ok().map(|()| q.turn.effects.refused.clone())

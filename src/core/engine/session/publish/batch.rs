@@ -9,7 +9,7 @@ use crate::session::publish::side_effects::SideEffects;
 use crate::store::group::SHARED_IN_LONG_ENTRIES;
 use crate::topology::VirtualHost;
 use fairlead_kernel::command::NewEntry;
-use fairlead_kernel::message::Message;
+use fairlead_kernel::message::{Message, MessageView};
 use fairlead_kernel::properties::MQTT_RETAIN;
 use fairlead_kernel::queue::DiscardReason;
 use fairlead_kernel::session::{Event, Publish, Verdict};
@@ -158,6 +158,10 @@ impl<'b, 'p> Batch<'b, 'p> {
     {
         let publish = &self.publishes[index as usize];
         let message = match self.shared_message(index) {
+            // The queues need the origin id to admit the message, and then keep the shared one.
+            Some(shared) if Message::view(shared).origin_id() != publish.message.origin_id() => {
+                MessageView { overlay: publish.message.overlay, ..Message::view(shared) }
+            }
             Some(shared) => Message::view(shared),
             None => publish.message,
         };
@@ -206,8 +210,10 @@ impl<'b, 'p> Batch<'b, 'p> {
             _ => SHARE_ABOVE + 1,
         };
         let message = &self.publishes[index].message;
-        if message.shared.is_none() && (message.body.len() >= least || message.head.len() > SHARE_ABOVE) {
-            self.shares.push((index as u32, message.to_shared()));
+        if (message.body.len() >= least || message.head.len() > SHARE_ABOVE)
+            && (message.shared.is_none() || message.origin_id().is_some())
+        {
+            self.shares.push((index as u32, message.to_shared_without_origin()));
         }
     }
 
