@@ -25,6 +25,8 @@ const REMOVED: &str = "the replica was removed";
 const REPORT_EVERY: u64 = 10_000;
 /// The longest pause after a failed snapshot, in seconds.
 const LONGEST_PAUSE: u64 = 60;
+/// The same if the first chunk has failed. The next snapshot may be the one that frees the disk.
+const LONGEST_CHEAP_PAUSE: u64 = 8;
 
 /// Appends of at most this many bytes are never refused, because they may be the settlements that free space.
 const SMALL_APPEND: usize = 16 << 10;
@@ -199,10 +201,10 @@ struct Receiving {
 }
 
 impl Receiving {
-    fn note_failure(&self, error: &TransferError, is_crowded: bool, now: Time) {
+    fn note_failure(&self, error: &TransferError, (is_first_chunk, is_crowded): (bool, bool), now: Time) {
+        let longest = if is_first_chunk { LONGEST_CHEAP_PAUSE } else { LONGEST_PAUSE };
         let mut failures = self.host.failures.lock();
-        let (is_repeated, seconds) =
-            (failures.count > 0, 2_u64.saturating_pow(failures.count).min(LONGEST_PAUSE));
+        let (is_repeated, seconds) = (failures.count > 0, 2_u64.saturating_pow(failures.count).min(longest));
         *failures =
             FailedSnapshots { count: failures.count + 1, retry_at: now.after_milliseconds(1000 * seconds) };
         drop(failures);
@@ -246,8 +248,9 @@ impl SnapshotSink for Receiving {
         let stored = run_blocking(|| reader.receive(&chunk, services.runtime()));
         if let Err(error) = &stored {
             // A disk that was full before the first chunk has another cause.
-            let is_crowded = self.bytes > chunk.len() && reader.competes_with_old_state();
-            self.note_failure(error, is_crowded, now);
+            let is_first_chunk = self.bytes == chunk.len();
+            let is_crowded = !is_first_chunk && reader.competes_with_old_state();
+            self.note_failure(error, (is_first_chunk, is_crowded), now);
         }
         // Waiting for the disk keeps a fast sender from filling this node's memory.
         let written = stored

@@ -33,6 +33,8 @@ const STUCK_FOR: Duration = Duration::from_secs(5);
 const REPEAT_AFTER: u64 = 500;
 /// Milliseconds for which a replica waits for its successor before it leads again.
 const TRANSFER_WITHIN: u64 = 1000;
+/// A follower that lacks entries, and has stored none for this long, cannot take over.
+const STALLED_FOR: Duration = Duration::from_secs(2);
 /// A replica counts as caught up if it lacks at most this many of the applied entries.
 const NEARLY: u64 = 64;
 
@@ -52,6 +54,8 @@ pub(super) struct Steering {
     view: GroupView,
     /// As the leader: the last index that each replica has, as of the last tick.
     matched: BTreeMap<ReplicaId, u64>,
+    /// As the leader: the replicas that lack applied entries, each with its last index, and since when it has that.
+    behind: BTreeMap<ReplicaId, (u64, Time)>,
     /// As the leader: the first applied entry that some replica lacks, and since when.
     lacking: Option<(u64, Time)>,
     /// The replica does not begin to lead before this time.
@@ -80,6 +84,7 @@ impl Steering {
             raft: None,
             view: GroupView::default(),
             matched: BTreeMap::new(),
+            behind: BTreeMap::new(),
             lacking: None,
             paused_until: Time(0),
             next_request: Time(0),
@@ -256,6 +261,15 @@ impl Steering {
         self.matched = self.raft().filter(|_| self.leads()).map(|raft| raft.matched()).unwrap_or_default();
     }
 
+    fn note_progress(&mut self, state: &GroupState, now: Time) {
+        let (earlier, applied) =
+            (std::mem::take(&mut self.behind), state.applied.last.map_or(0, |last| last.index));
+        for (replica, index) in self.matched.iter().filter(|(_, index)| **index < applied) {
+            let unchanged = earlier.get(replica).filter(|(before, _)| before == index);
+            self.behind.insert(*replica, unchanged.copied().unwrap_or((*index, now)));
+        }
+    }
+
     pub(super) fn tick(
         &mut self,
         scope: Scope<'_>,
@@ -271,6 +285,7 @@ impl Steering {
         self.is_damaged |= plan.damaged.contains(&self.id);
         self.check_disk(scope);
         self.read_matched();
+        self.note_progress(state, scope.now);
         self.trim(scope, log, state);
         if self.lacks_a_node || self.view.membership.replicas.iter().all(|it| self.is_caught_up(*it, state)) {
             self.retention.end_catching_up();
@@ -302,7 +317,7 @@ impl Steering {
             self.partitioned_since.is_some_and(|since| scope.now.since(since) >= PARTITIONED_FOR);
         let is_fit = |replica: &ReplicaId| {
             *replica != self.id
-                && self.is_caught_up(*replica, state)
+                && self.keeps_up(*replica, state, scope.now)
                 && self.view.membership.voters.iter().all(|set| set.contains(replica))
                 && plan.wanted.contains(replica)
                 && !plan.damaged.contains(replica)
@@ -367,6 +382,11 @@ impl Steering {
             }
             _ => Course::Lead,
         }
+    }
+
+    fn keeps_up(&self, replica: ReplicaId, state: &GroupState, now: Time) -> bool {
+        self.is_caught_up(replica, state)
+            && self.behind.get(&replica).is_none_or(|(_, since)| now.since(*since) < STALLED_FOR)
     }
 
     pub(super) fn is_caught_up(&self, replica: ReplicaId, state: &GroupState) -> bool {
