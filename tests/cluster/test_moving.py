@@ -13,6 +13,7 @@ from cluster.adopting import check_furnished, furnish, hand_over
 from cluster.auditing import Consumer, Publisher
 from cluster.members import free_address, start, together
 from cluster.replicas import are_current
+from cluster.small_volumes import on_small_volume
 from cluster.upgrading import restart_together, started_with
 from support.node import Node
 from support.publishing import PERSISTENT
@@ -256,6 +257,24 @@ def test_a_prepared_branch_postpones_the_move(nodes, qpid):
     for publisher in publishers:
         numbers = [int(body[1]) for body in bodies if body[0].decode() == publisher.host.name]
         assert numbers == list(range(len(numbers))) and len(numbers) >= len(publisher.confirmed)
+
+
+@pytest.mark.long
+def test_a_copy_that_does_not_fit_on_a_replica_frees_its_disk(members):
+    c1, _, c3 = nodes = members.planned(3, replicate="quorum")
+    on_small_volume(c3, 128)
+    together(*start(*nodes))
+    wait(lambda: are_current(nodes), "the groups are founded")
+    channel = c1.channel()
+    channel.queue_declare("q", durable=True)
+    channel.queue_declare("replicated", durable=True, arguments={"x-queue-type": "quorum"})
+    add_backlog(c1, "q", 150, 1_000_000)
+    c1.ctl("replicate", "--timeout", "1", code=3)
+    c3.logs("publishers are blocked")
+    wait(lambda: "no disk space" in str(move_of(c1, "q")), "the copy is discarded")
+    wait(lambda: c3.metrics()["fairlead_disk_alarm"] == 0, "the alarm ends")
+    c1.channel().basic_publish("", "replicated", b"confirmed", PERSISTENT)
+    assert [number for number, _ in drain(c1, "q")] == list(range(150))
 
 
 @pytest.mark.long
