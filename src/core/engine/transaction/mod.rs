@@ -239,6 +239,10 @@ impl WaitingPublish {
         Message::view(&self.message).body.len()
     }
 
+    pub(crate) fn content_bytes(&self) -> usize {
+        Message::view(&self.message).content_bytes()
+    }
+
     /// The same publish with the message that its exchange has made of it.
     pub(crate) fn with_message(&self, message: Arc<Message>) -> WaitingPublish {
         WaitingPublish { message, ..*self }

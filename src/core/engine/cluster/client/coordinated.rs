@@ -7,6 +7,7 @@ use crate::cluster::transaction::coordinator::{Failure, Transaction};
 use crate::cluster::transaction::shares::{Shares, check_available, divide};
 use crate::model::Place;
 use crate::queue::Scratch;
+use crate::runtime::budget;
 use crate::runtime::counters::Counter;
 use crate::services::Services;
 use crate::session::{Answer, Connection, RoutedPublishes};
@@ -42,7 +43,8 @@ impl Client {
         now: Time,
     ) -> Result<(RoutedPublishes, Shares), Refusal> {
         let routed = connection.routed_transacting().route(session, publishes, now)?;
-        let shares = divide(&self.cluster, &routed, self.by_node(accepted), now)?;
+        let limit = connection.caller().services().runtime().memory().share(budget::COPIES_FOR_GROUPS);
+        let shares = divide(&self.cluster, &routed, self.by_node(accepted), (limit, now))?;
         Ok((routed, shares))
     }
 

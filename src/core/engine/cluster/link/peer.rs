@@ -261,7 +261,7 @@ impl Peer {
             state.number += 1;
             state.calls.insert(state.number, sender);
             let bytes = state.frames.write(|writer| {
-                publishes.iter().for_each(|publish| writer.publish(publish));
+                writer.publishes(publishes);
                 Record::Call(state.number, call)
             });
             self.change_owed(&mut state.owed, |owed| owed + bytes);

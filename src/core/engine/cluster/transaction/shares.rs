@@ -28,12 +28,13 @@ impl Share {
 }
 
 /// # Errors
-/// A place is known to be unavailable. Refusing now bounds what the other places hold during an outage.
+/// A place is known to be unavailable. Refusing now bounds what the other places hold during an outage. Or the
+/// copies for all groups exceed `copy_limit`.
 pub(crate) fn divide(
     cluster: &Cluster,
     routed: &RoutedPublishes,
     accepted: BTreeMap<Option<Place>, Vec<Unsettled>>,
-    now: Time,
+    (copy_limit, now): (u64, Time),
 ) -> Result<Shares, Refusal> {
     let nodes = cluster.nodes();
     if !routed.publishes.is_empty() && nodes.is_cut_off() {
@@ -68,6 +69,12 @@ pub(crate) fn divide(
         {
             return Err(Refusal::TooMany { bound: Bound::Transaction, limit: MAX_ENTRY_BODIES as u64 });
         }
+    }
+    let of_groups = shares.iter().filter(|(place, _)| matches!(place, Some(Place::Group(_))));
+    let copies: usize =
+        of_groups.flat_map(|(_, share)| &share.publishes).map(WaitingPublish::content_bytes).sum();
+    if copies as u64 > copy_limit {
+        return Err(Refusal::TooMany { bound: Bound::Memory, limit: copy_limit });
     }
     shares.keys().flatten().try_for_each(|place| check_available(cluster, *place, now))?;
     Ok(shares)

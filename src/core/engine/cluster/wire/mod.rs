@@ -324,8 +324,7 @@ impl<'m> Writer<'_, 'm> {
         match message.body {
             Body::Slice(slice) => self.out.put_slice(slice),
             Body::Segments(segments) => {
-                // Growing with each segment, or for what follows, could double the buffer of a large message.
-                self.out.reserve(message.body.len() + AFTER_BODY);
+                self.reserve(message.body.len());
                 segments.iter().for_each(|segment| self.out.put_slice(segment));
             }
         }
@@ -338,7 +337,19 @@ impl<'m> Writer<'_, 'm> {
 
     /// Writes the records of another link as they are.
     pub(crate) fn records(&mut self, records: &[u8]) {
+        self.reserve(records.len());
         self.out.put_slice(records);
+    }
+
+    /// Writes the publishes of a transaction.
+    pub(crate) fn publishes(&mut self, publishes: &[Publish<'m>]) {
+        self.reserve(publishes.iter().map(|it| it.message.content_bytes() + BESIDE_CONTENT).sum());
+        publishes.iter().for_each(|publish| self.publish(publish));
+    }
+
+    /// Growing step by step, or for what follows, could double a large buffer.
+    fn reserve(&mut self, bytes: usize) {
+        self.out.reserve(bytes + AFTER_BODY);
     }
 
     fn bytes(&mut self, bytes: &[u8]) {
@@ -349,6 +360,8 @@ impl<'m> Writer<'_, 'm> {
 
 /// The room for an overlay and the record after a body, in bytes.
 const AFTER_BODY: usize = 1 << 10;
+/// The usual bytes of a publish beside its head and its body.
+const BESIDE_CONTENT: usize = 128;
 
 /// A shorter body is copied out of its frame, because the frame's buffer may be one that links reuse.
 const SHARED_BODY: usize = 1 << 20;

@@ -76,7 +76,7 @@ pub const MESSAGE: Share = Share(1, 4);
 /// The same on a node, which has copies in its links, and receives from all other nodes at once. A larger message than this
 /// waits in line on a single broker too.
 pub const NODE_MESSAGE: Share = Share(1, 16);
-/// The copies of one message for all replication groups. Each is in memory three times.
+/// The copies of one message or transaction for all replication groups. Each is in memory three times.
 pub const COPIES_FOR_GROUPS: Share = Share(1, 5);
 /// Publishes on their way to other nodes, above which all publishers are stopped.
 pub const MOST_FORWARDING: Share = Share(1, 6);
