@@ -111,8 +111,7 @@ impl<A: Adapter, S: Sessions<A>> Pump<A, S> {
             return;
         }
         behind.shorten_front();
-        // Without a timeout, the output could grow on disk for ever.
-        if self.driver.adapter.unread_timeout().is_some() && self.engine.are_deliveries_in_demand() {
+        if self.engine.are_deliveries_in_demand() {
             self.spill(now);
         }
     }
