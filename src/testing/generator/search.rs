@@ -141,15 +141,29 @@ pub fn save_shrunken(
     condition: &str,
     file: &Path,
 ) -> Result<(), Box<dyn Error>> {
-    let plan = shrink::shrink(plan, |plan| {
-        let fails = run(plan, target, false).is_ok_and(|report| report.violations.contains_key(condition));
-        if fails {
-            eprintln!("{} steps still fail", plan.steps.len());
-        }
-        fails
-    });
-    let fails_with = run(&plan, target, false)?.violations.into_keys().collect();
     let fault = Kept::read(file).map_or_default(|earlier| earlier.fault);
-    let text = Kept { fault, fails_with, plan }.to_text()?;
-    Ok(std::fs::write(file, text).map_err(|error| format!("{}: {error}", file.display()))?)
+    // Each step is saved, because a large plan can take many minutes.
+    let mut saved = Ok(());
+    let mut fails = |plan: &Plan| {
+        let Some(report) = run(plan, target, false).ok().filter(|it| it.violations.contains_key(condition))
+        else {
+            return false;
+        };
+        eprintln!("{} steps still fail", plan.steps.len());
+        let kept = Kept {
+            fault: fault.clone(),
+            fails_with: report.violations.into_keys().collect(),
+            plan: plan.clone(),
+        };
+        saved = kept
+            .to_text()
+            .map_err(|error| error.to_string())
+            .and_then(|text| std::fs::write(file, text).map_err(|error| error.to_string()));
+        true
+    };
+    if !fails(&plan) {
+        return Err("the plan does not fail again".into());
+    }
+    shrink::shrink(plan, fails);
+    Ok(saved.map_err(|error| format!("{}: {error}", file.display()))?)
 }

@@ -1,7 +1,7 @@
 //! The consumers and purges with which an oracle empties the queues, as an operator would.
 
 use super::truth;
-use crate::actions::COPY;
+use crate::actions::{COPY, escape};
 use crate::client::Task;
 use crate::plan::{Action, DELAYED_EXCHANGE, Order, Profile, Settling, Start, User};
 use crate::report::Checked;
@@ -55,15 +55,17 @@ impl Drain {
         Ok(())
     }
 
+    /// The buffer queue of the bridge that fills the queue.
+    fn buffer<'l>(&self, listed: &'l [Value]) -> Option<&'l Value> {
+        let is_buffer =
+            |name: &str| name.starts_with("bridge.") && name.ends_with(&format!(".{}", self.queue));
+        listed.iter().find(|it| it["name"].as_str().is_some_and(is_buffer))
+    }
+
     /// Returns whether the queue is empty or does not exist. The clients reconnect as often as they have to.
     pub fn run(&self, world: &mut World, listed: &[Value]) -> Checked<bool> {
         let (queue, name) = (self.queue, &*world.plan.queues[self.queue].name);
-        let is_buffer = |it: &&Value| {
-            it["name"]
-                .as_str()
-                .is_some_and(|it| it.starts_with("bridge.") && it.ends_with(&format!(".{queue}")))
-        };
-        let is_buffered = listed.iter().find(is_buffer).is_some_and(|it| it["messages"].as_u64() > Some(0));
+        let is_buffered = self.buffer(listed).is_some_and(|it| it["messages"].as_u64() > Some(0));
         let Some(listed) = listed.iter().find(|queue| queue["name"] == name) else { return Ok(true) };
         self.release(world, listed["state"] == "paused")?;
         let (consumer, is_stream) =
@@ -112,12 +114,20 @@ impl Drain {
     }
 
     /// No consumer frees the space of a stream, or of messages that are due tomorrow.
-    pub fn discard_what_stays(&self, world: &mut World) -> Checked {
+    pub fn discard_what_stays(&self, world: &mut World, listed: &[Value]) -> Checked {
         let (user, node, queue) = (User::Administrator, world.healthy_node(), self.queue);
         if world.model.queues[queue].is_stream() {
             world.administer(&Order { user, node, queue, action: Action::Delete })?;
         } else if world.model.entries(queue).any(|(_, message, _)| message.delay > SHORT_DELAY) {
             world.clients[self.operator].tasks.push_back(Task::Purge(queue));
+            if let Some(buffer) = self.buffer(listed).and_then(|it| it["name"].as_str()) {
+                world.http_as(
+                    user,
+                    node,
+                    &format!("DELETE /api/queues/%2F/{}/contents", escape(buffer)),
+                    "",
+                )?;
+            }
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::actions::escape;
 use crate::client::{Client, Task};
 use crate::model::{Consumer, Status};
 use crate::plan::{Action, Order, Profile, Publishing, Queue, Role, Settling, User};
-use crate::report::{Checked, record, violation};
+use crate::report::{Checked, note, record, violation};
 use crate::world::World;
 use serde_json::Value;
 
@@ -128,6 +128,21 @@ fn describe_stop(world: &World, findings: &[Finding]) -> &'static str {
     }
 }
 
+/// Puts the state of each node's disk and memory into the trace.
+fn show_metrics(world: &mut World) -> Checked {
+    for node in 0..world.plan.nodes {
+        let (_, metrics) = world.http_as(User::Administrator, node, "GET /metrics", "")?;
+        let is_wanted = |line: &&str| {
+            ["journal", "disk", "memory"].iter().any(|it| line.starts_with(&format!("fairlead_{it}")))
+        };
+        String::from_utf8_lossy(&metrics)
+            .lines()
+            .filter(is_wanted)
+            .for_each(|line| note(format_args!("node {node}: {line}")));
+    }
+    Ok(())
+}
+
 /// An alarm blocks only publishers, so one consumer can empty its queue before any other consumer ends the alarm. Dead
 /// letters wait for an alarm, so this uses the last queue that makes none.
 fn check_alarm_spares_consumer(world: &mut World, drains: &[Drain]) -> Checked {
@@ -186,7 +201,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
         && world.plan.clients.iter().any(transacts);
     let delay = delay.max(if may_be_in_doubt { RESOLVED_AFTER } else { 0 });
     let (end, mut drained_since, mut discarded_at) = (world.now() + RECOVERY, None, None);
-    let mut delivered_at = world.now();
+    let (mut delivered_at, mut fewest_letters) = (world.now(), u64::MAX);
     loop {
         let (mut is_drained, deliveries) = (true, world.deliveries());
         let listed: Vec<Value> = world.get(world.healthy_node(), QUEUES)?;
@@ -194,6 +209,10 @@ pub fn check_recovery(world: &mut World) -> Checked {
             is_drained &= drain.run(world, &listed)?;
         }
         purge_copies(world, &listed)?;
+        let letters: u64 = listed.iter().filter_map(|it| it["messages_dlx"].as_u64()).sum();
+        // A wide fan-out of dead letters takes minutes on a simulated disk, and only a few of its copies are delivered.
+        let is_sending = letters < fewest_letters;
+        fewest_letters = letters.min(fewest_letters);
         let findings = truth::findings(world)?;
         // An operator first follows the advice of an alarm, which is to start consumers.
         close_leaking_connections(world, truth::has(&findings, "memory_alarm"));
@@ -203,7 +222,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
         // Dead letters may wait for the space that only a purge frees.
         let is_stuck = world.now() > delivered_at + RECOVERY / 2;
         if (is_drained || is_stuck) && truth::has(&findings, "disk_alarm") {
-            drains.iter().try_for_each(|drain| drain.discard_what_stays(world))?;
+            drains.iter().try_for_each(|drain| drain.discard_what_stays(world, &listed))?;
             purge_delayed_exchange(world)?;
             discarded_at.get_or_insert(world.now());
         }
@@ -215,7 +234,8 @@ pub fn check_recovery(world: &mut World) -> Checked {
             if world.now() >= *drained_since.get_or_insert(world.now()) + RETRY + delay {
                 return Ok(());
             }
-        } else if world.now() > end && deliveries == world.deliveries() {
+        } else if world.now() > end && deliveries == world.deliveries() && !is_sending {
+            show_metrics(world)?;
             let waiting: Vec<_> =
                 world.clients.iter().filter(|it| it.is_waiting()).map(Client::connection).collect();
             return violation(

@@ -99,7 +99,14 @@ pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
     // The counts are in memory, and messages that return after a crash are not part of a preview.
     for (queue, losses) in losses.iter().enumerate().filter(|_| model.is_undisturbed()) {
         let names: Vec<_> = model.chain(queue).map(|it| &model.queues[it].queue.name).collect();
-        let counted: u64 = sources.iter().filter(|it| names.contains(&&it.name)).map(|it| it.messages).sum();
+        // The broker names the queue of a temporary MQTT session after its client id, which is the number of its connection.
+        let is_of_subscriber = |name: &str| {
+            let (id, _) = name.strip_prefix("mqtt-subscription-")?.split_once("qos0.")?;
+            model.connections.get(id.parse::<usize>().ok()?)?.consumers.iter().find(|it| it.queue == queue)
+        };
+        let own =
+            sources.iter().filter(|it| names.contains(&&it.name) || is_of_subscriber(&it.name).is_some());
+        let counted: u64 = own.map(|it| it.messages).sum();
         if counted < losses.counted && sources.len() < MOST_SOURCES {
             record(
                 "truth: a discard is not counted",
