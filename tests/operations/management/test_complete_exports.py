@@ -69,11 +69,16 @@ def test_an_export_names_the_bindings_whose_arguments_json_cannot_hold(node, api
     assert {it for it in api.get("definitions")["incomplete"] if "binding" in it} == expected
 
 
-def test_an_export_says_that_it_cannot_restrict_the_guest_of_a_new_broker(make_node):
+def test_an_export_restricts_the_guest_of_a_new_broker(make_node, node, api):
     users = [{"name": "guest", "password": "guest", "permissions": []}]
     users.append({"name": "ops", "password": "ops", "tags": ["administrator"], "permissions": [{"vhost": "/", **ALL}]})
-    node = make_node(json.dumps({"users": users})).start()
-    assert Client(node, "ops:ops").get("definitions")["incomplete"] == ["the restrictions of user 'guest'"]
+    export = Client(make_node(json.dumps({"users": users})).start(), "ops:ops").get("definitions")
+    assert export["incomplete"] == []
+    # The import takes the tag from guest, so another administrator has to exist.
+    api.add_user("ops", tags="administrator")
+    api.post("definitions", **export)
+    with pytest.raises(pika.exceptions.ProbableAccessDeniedError):
+        node.connect()
 
 
 def test_a_policy_that_rejects_overrides_the_declared_overflow_of_an_imported_quorum_queue(node, api):

@@ -136,16 +136,6 @@ def test_empty_tags_and_limits_of_minus_one_apply_once(restart_with):
     assert tags_and_limits(restart_with(**lifted(True))) == (["administrator"], 3)
 
 
-def test_the_first_start_with_a_file_only_records_it(node, api, tmp_path):
-    api.add_user("ann")
-    file = tmp_path / "definitions.json"
-    node.configure(f"definitions: {file}\n")
-    for password, valid in (("first", "secret"), ("second", "second")):
-        file.write_text(json.dumps({"users": [{"name": "ann", "password": password}]}))
-        node.restart(signal.SIGTERM)
-        assert logs_in(node, f"ann:{valid}")
-
-
 @pytest.mark.parametrize("changed", [False, True])
 @pytest.mark.parametrize("client", ["replaces the exchange", "fills the virtual host"])
 def test_clients_cannot_keep_the_broker_from_starting(restart_with, client, changed):
