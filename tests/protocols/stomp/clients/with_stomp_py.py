@@ -49,7 +49,8 @@ while True:
     try:
         connection, events = connect()
         break
-    except stomp.exception.StompException:
+    # The socket of the broker that is ending can still accept the connection, and then resets it.
+    except (stomp.exception.StompException, OSError):
         time.sleep(0.05)
 connection.subscribe(destination, id="1", ack="client-individual", headers={"prefetch-count": 1})
 for _ in range(2):
