@@ -110,7 +110,7 @@ impl Rules for AtStartup<'_> {
             Command::DeclareExchange { .. } | Command::DeclareQueue { .. } | Command::Bind { .. } => {
                 return Step::Skip;
             }
-            Command::PutUser { name, secret, tags, .. } => {
+            Command::PutUser { name, secret, tags, restricts, .. } => {
                 let secret = match secret {
                     Some(Secret::Password(password)) => {
                         self.administration.fingerprint(&[name.as_bytes(), b":", password].concat())
@@ -126,7 +126,8 @@ impl Rules for AtStartup<'_> {
                 };
                 // An entry without tags has no digest for them, so that adding an empty list is a change.
                 let tags =
-                    tags.as_ref().map(|tags| digest(tags.iter().map(|tag| format!("{tag},")).collect()));
+                    tags.as_ref().map(|tags| tags.iter().map(|tag| format!("{tag},")).collect::<String>());
+                let tags = if *restricts { Some(format!("{tags:?} restricted")) } else { tags }.map(digest);
                 return match (
                     self.note(format!("{PASSWORD_OF}{name}"), secret),
                     tags.is_some_and(|tags| self.note(format!("{TAGS_OF}{name}"), tags)),
