@@ -283,6 +283,29 @@ def test_an_imported_guest_keeps_its_restrictions(start, node, tags):
         node.restart(signal.SIGKILL)
 
 
+def test_a_definitions_file_restricts_guest_when_it_gains_the_field(node, tmp_path):
+    Client(node).put("users/guest", password="changed")
+    Client(node, "guest:changed").put("vhosts/pay")
+    node.configure(f"definitions: {(file := tmp_path / 'definitions.json')}\n")
+    for is_restricted in (False, True):
+        file.write_text(json.dumps({"users": [{"name": "guest", "password": "changed", "fairlead_restricted": is_restricted}]}))
+        node.restart(signal.SIGTERM)
+        assert Client(node, "guest:changed").get("users/guest").get("unrestricted", False) != is_restricted
+
+
+def test_the_buffer_of_a_deleted_users_bridge_goes_with_the_bridge(start):
+    broker = start()
+    broker.add_user("ann", tags="policymaker")
+    broker.admin("PUT", "queues", "/", "target")
+    definition = {"from": {"exchange": "amq.topic", "keys": ["#"]}, "to": {"queue": "target"}}
+    assert broker.request("PUT", api("bridges", "/", "b"), definition, basic("ann"))[0] == 201
+    until(lambda: len(broker.admin("GET", "queues")) == 2, "the buffer")
+    broker.admin("DELETE", "users", "ann")
+    until(lambda: "was deleted" in str(broker.admin("GET", "bridges", "/", "b").get("error")), "the bridge's error")
+    broker.admin("DELETE", "bridges", "/", "b")
+    until(lambda: len(broker.admin("GET", "queues")) == 1, "the deletion of the buffer")
+
+
 def test_the_first_import_of_a_definitions_file_changes_existing_users(start, tmp_path):
     broker = start()
     broker.add_user("ann", tags="administrator")

@@ -9,7 +9,7 @@ use crate::definition::qpid::{Link, LinkRoute};
 use crate::definition::{Component, from_json, shovel};
 use crate::ends::Grant;
 use crate::pump::{Key, RouteFilter};
-use crate::route::{Route, Source};
+use crate::route::{Place, Route, Source};
 use fairlead_engine::Broker;
 use fairlead_kernel::refusal::Resource;
 use fairlead_kernel::topology::Topology;
@@ -107,7 +107,7 @@ impl Bridge {
 pub(super) struct Catalog {
     pub(super) bridges: BTreeMap<Key, Arc<Bridge>>,
     /// The deleted bridges after which no node has cleaned up yet.
-    pub(super) deleted: Vec<Arc<Bridge>>,
+    pub(super) deleted: BTreeMap<Key, Arc<Bridge>>,
     /// Whether federation links were left out because of `limits.bridges`.
     pub(super) is_truncated: bool,
     /// The stored bridges that do not run, because the configuration file has a route with their name.
@@ -136,9 +136,8 @@ impl Catalog {
         catalog.hidden = builder.add_stored(identity, |component| {
             definitions.records(component).into_iter().map(|(key, (record, _))| (key, record))
         });
-        let mut deleted = Builder { broker, definitions, settings, bridges: BTreeMap::new() };
-        deleted.add_stored(identity, |component| store::deleted(broker, component));
-        catalog.deleted = deleted.bridges.into_values().map(Arc::new).collect();
+        catalog.deleted =
+            Builder { broker, definitions, settings, bridges: BTreeMap::new() }.into_deleted(identity);
         builder.add_qpid_routes();
         let upstreams = definitions.records(Component::Upstream);
         for vhost in upstreams.keys().map(|(vhost, _)| vhost).collect::<BTreeSet<_>>() {
@@ -257,6 +256,20 @@ impl Builder<'_> {
             }
         }
         hidden
+    }
+
+    /// The deleted bridges. The broker itself deletes a buffer in the bridge's own virtual host, because the owner may be gone.
+    fn into_deleted(mut self, identity: &str) -> BTreeMap<Key, Arc<Bridge>> {
+        let broker = self.broker;
+        let as_broker = |(key, record)| (key, Record { owner: Owner::File, ..record });
+        self.add_stored(identity, |component| store::deleted(broker, component).map(as_broker));
+        self.bridges.retain(|(own, _), it| {
+            it.route
+                .as_ref()
+                .is_ok_and(|route| matches!(&route.from, Place::Local(vhost) if **vhost == **own))
+        });
+        self.add_stored(identity, |component| store::deleted(broker, component));
+        self.bridges.into_iter().map(|(key, bridge)| (key, Arc::new(bridge))).collect()
     }
 
     fn add_qpid_routes(&mut self) {

@@ -159,12 +159,21 @@ pub(super) async fn clean_up(bridges: Arc<Bridges>, bridge: Arc<Bridge>, dialer:
     if bridge.keeps_buffer {
         return;
     }
+    // The node may pause at any point, while another one starts a bridge of the same name. The lease is read first.
+    let is_deleted = || !broker.hosting().is_cut_off() && !bridges.catalog().bridges.contains_key(key);
     if let Some(dialer) = dialer.filter(|it| matches!(it.job.route.source, Source::Exchange(_))) {
-        let deleted = timeout(CLEANUP_TIMEOUT, delete_buffer(&dialer)).await;
+        let deleted = timeout(CLEANUP_TIMEOUT, delete_buffer(&dialer, is_deleted)).await;
         if let Err(error) = deleted.unwrap_or_else(|_| Err(Failure::other("the source did not answer"))) {
             let queue = dialer.job.source_queue();
             tracing::warn!(vhost, bridge = name, queue, %error, "cannot delete the buffer queue of a deleted bridge");
+            // A queue of this cluster returns with its node, whereas a remote broker may be gone for good.
+            if dialer.job.route.from.remote().is_none() {
+                return;
+            }
         }
+    }
+    if !is_deleted() {
+        return;
     }
     let bindings = store::bindings(broker, key).into_keys().map(|id| (id, None)).collect();
     let mut result = store::record_bindings(broker, key, bindings).await;
@@ -182,7 +191,7 @@ pub(super) async fn clean_up(bridges: Arc<Bridges>, bridge: Arc<Bridge>, dialer:
     }
 }
 
-async fn delete_buffer(dialer: &Dialer) -> Result<(), Failure> {
+async fn delete_buffer(dialer: &Dialer, is_deleted: impl Fn() -> bool) -> Result<(), Failure> {
     let (from, clock) = (&dialer.job.route.from, dialer.broker.clock());
     let mut connected = dialer.connect(from, Role::Source, 0).await;
     for attempt in 1..from.remote().map_or(1, |remote| remote.endpoints.len()) {
@@ -194,6 +203,7 @@ async fn delete_buffer(dialer: &Dialer) -> Result<(), Failure> {
     // In AMQP 0-10, deleting a missing queue is an error.
     let deleted = match setup::call(&mut *end, clock, Request::InspectQueue(queue.clone())).await {
         Err(failure) if failure.cause == crate::pump::end::Cause::NotFound => Ok(()),
+        _ if !is_deleted() => Ok(()),
         _ => setup::call(&mut *end, clock, Request::DeleteQueue(queue)).await.map(drop),
     };
     poll_fn(|context| end.poll_close(context, clock.now())).await;

@@ -20,6 +20,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The shortest time between two checks, so that many changes in a row are handled together.
 const MIN_PAUSE: Duration = Duration::from_millis(20);
 const ASK_NODES_EVERY: Duration = Duration::from_secs(1);
+/// How often a cleanup is tried that no node has finished.
+const CLEAN_UP_EVERY: Duration = Duration::from_secs(5);
 
 /// Everything that a running bridge depends on. It restarts when this changes.
 #[derive(PartialEq)]
@@ -76,6 +78,7 @@ pub(super) struct Supervisor {
     node: Arc<str>,
     nodes: Nodes,
     asked_nodes: Option<Instant>,
+    adopted_at: Option<Instant>,
     slots: BTreeMap<Key, Slot>,
     was_truncated: bool,
     hidden: BTreeSet<Key>,
@@ -88,6 +91,7 @@ impl Supervisor {
             node,
             nodes: Nodes::default(),
             asked_nodes: None,
+            adopted_at: None,
             slots: BTreeMap::new(),
             was_truncated: false,
             hidden: BTreeSet::new(),
@@ -150,7 +154,11 @@ impl Supervisor {
 
     /// Takes over the deleted bridges whose nodes have not cleaned up after them.
     fn adopt_deleted(&mut self, catalog: &Catalog, identity: &Arc<str>) {
-        for bridge in catalog.deleted.iter().filter(|it| !catalog.bridges.contains_key(&it.key)) {
+        if catalog.deleted.is_empty() || self.adopted_at.is_some_and(|it| it.elapsed() < CLEAN_UP_EVERY) {
+            return;
+        }
+        self.adopted_at = Some(Instant::now());
+        for bridge in catalog.deleted.values().filter(|it| !catalog.bridges.contains_key(&it.key)) {
             let launch = launch_of(&self.bridges, bridge, identity);
             if self.nodes.is_placed_on(
                 &self.node,
@@ -170,7 +178,8 @@ impl Supervisor {
             slot.stop();
             // A link that is only left out for the limit is not deleted.
             if slot.task.is_none() && std::mem::take(&mut slot.is_placed) && !catalog.is_truncated {
-                let launch = launch_of(&self.bridges, &slot.bridge, identity);
+                let deleted = catalog.deleted.get(&slot.bridge.key).unwrap_or(&slot.bridge);
+                let launch = launch_of(&self.bridges, deleted, identity);
                 let launch = launch.filter(|it| !slot.is_held || it.job.route.from.remote().is_none());
                 let dialer = launch.map(|launch| dialer_of(&self.bridges, &launch));
                 let handle = tokio::spawn(runner::clean_up(
