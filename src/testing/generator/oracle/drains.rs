@@ -11,9 +11,12 @@ use serde_json::Value;
 /// The longest delay that the oracle waits for, in milliseconds.
 pub const SHORT_DELAY: u64 = 10_000;
 
-pub fn purge_copies(world: &mut World, listed: &[Value]) -> Checked {
-    let full =
-        listed.iter().filter(|it| it["messages"].as_u64() > Some(0)).filter_map(|it| it["name"].as_str());
+/// The list does not count delayed messages, so only `even_empty` removes those.
+pub fn purge_copies(world: &mut World, listed: &[Value], even_empty: bool) -> Checked {
+    let full = listed
+        .iter()
+        .filter(|it| even_empty || it["messages"].as_u64() > Some(0))
+        .filter_map(|it| it["name"].as_str());
     for name in full.filter(|name| name.starts_with(COPY)) {
         let request = format!("DELETE /api/queues/%2F/{name}/contents");
         world.http_as(User::Administrator, world.healthy_node(), &request, "")?;

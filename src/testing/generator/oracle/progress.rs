@@ -208,7 +208,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
         for drain in &drains {
             is_drained &= drain.run(world, &listed)?;
         }
-        purge_copies(world, &listed)?;
+        purge_copies(world, &listed, false)?;
         let letters: u64 = listed.iter().filter_map(|it| it["messages_dlx"].as_u64()).sum();
         // A wide fan-out of dead letters takes minutes on a simulated disk, and only a few of its copies are delivered.
         let is_sending = letters < fewest_letters;
@@ -223,6 +223,7 @@ pub fn check_recovery(world: &mut World) -> Checked {
         let is_stuck = world.now() > delivered_at + RECOVERY / 2;
         if (is_drained || is_stuck) && truth::has(&findings, "disk_alarm") {
             drains.iter().try_for_each(|drain| drain.discard_what_stays(world, &listed))?;
+            purge_copies(world, &listed, true)?;
             purge_delayed_exchange(world)?;
             discarded_at.get_or_insert(world.now());
         }

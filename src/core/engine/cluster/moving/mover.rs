@@ -10,10 +10,10 @@ use crate::cluster::context::Node;
 use crate::cluster::link::peer::Peer;
 use crate::cluster::map::moves::MoveChange;
 use crate::cluster::map::{Change, Proposal};
-use crate::cluster::wire::Alarm;
 use crate::cluster::wire::calls::Call;
 use crate::model::{Place, group_of};
 use crate::queue::QueueCell;
+use crate::runtime::MemoryLevel;
 use fairlead_journal::Space;
 use fairlead_kernel::refusal::Unavailable;
 use fairlead_kernel::{QueueId, Refusal, Time};
@@ -39,8 +39,8 @@ const SEARCH_EVERY: u64 = 250;
 const REPORT_EVERY: u64 = 1000;
 /// The first and the longest delay before a failed move is tried again, in milliseconds.
 const RETRY_AFTER: (u64, u64) = (1000, 300_000);
-/// Milliseconds after which a disk alarm discards the incomplete copies. No consumer could free their space.
-const DISK_ALARM_LASTS: u64 = 10_000;
+/// Milliseconds after which a shortage of memory or disk discards the incomplete copies, which no consumer could free.
+const SHORTAGE_LASTS: u64 = 10_000;
 
 /// When the next batch begins.
 #[derive(Default)]
@@ -145,28 +145,31 @@ impl Mover {
 
     /// Copies until the copies are complete, and the queues may close.
     async fn catch_up(&mut self) {
-        let mut had_disk = self.now();
+        let mut had_room = self.now();
         loop {
             if self.send_round(false).await {
                 if self.may_close() {
                     return;
                 }
                 self.rest().await;
-            } else if !self.has_alarm(Alarm::Disk) {
-                had_disk = self.now();
-            } else if had_disk.after_milliseconds(DISK_ALARM_LASTS) <= self.now() {
-                self.free_disk().await;
+            } else if !self.lacks_room() {
+                had_room = self.now();
+            } else if had_room.after_milliseconds(SHORTAGE_LASTS) <= self.now() {
+                self.free_room().await;
             }
         }
     }
 
     /// Discards the copies that take space. An early attempt would block the publishers again.
-    async fn free_disk(&mut self) {
+    async fn free_room(&mut self) {
         let started: Vec<_> =
             self.copies.iter().filter(|it| it.copied > 0).map(|it| it.source.id()).collect();
         let longest = started.iter().map(|id| (*id, (RETRY_AFTER.1, self.now())));
         self.moving.schedule.lock().retries.extend(longest);
-        self.fail_if("a node has no disk space for its copy", |source| started.contains(&source.id())).await;
+        self.fail_if("a node has no disk space or memory for its copy", |source| {
+            started.contains(&source.id())
+        })
+        .await;
     }
 
     /// Returns when this node has applied a step, or never will. The queues that are not moving then leave the batch.
@@ -226,13 +229,15 @@ impl Mover {
         }
     }
 
-    /// Whether a node that one of the copies needs has this alarm.
-    fn has_alarm(&self, kind: Alarm) -> bool {
-        let nodes = self.node.cluster.nodes();
+    /// Whether a node is short of memory or disk space for one of the copies. This node's own memory alarm does not count,
+    /// because a node that leaves must be able to move its queues despite it.
+    fn lacks_room(&self) -> bool {
+        let (nodes, runtime) = (self.node.cluster.nodes(), self.node.services.runtime());
         let mut groups =
             self.copies.iter().filter_map(|copy| nodes.peers.get(&Place::Group(group_of(copy.target)?)));
-        groups.any(|group| group.alarm().is_some_and(|(_, alarm)| alarm == kind))
-            || (kind == Alarm::Disk && self.node.services.runtime().pressure().disk() != Space::Enough)
+        groups.any(|group| group.alarm().is_some())
+            || runtime.pressure().disk() != Space::Enough
+            || runtime.memory().process().level() >= MemoryLevel::High
     }
 
     /// Sends each queue's changes and some of its entries, and waits for their commit, or for a tick if there is nothing
@@ -241,8 +246,7 @@ impl Mover {
         self.drop_ended();
         let (Node { services, cluster }, now) = (self.node.clone(), self.now());
         let (Some(store), nodes) = (services.store(), cluster.nodes().clone()) else { return true };
-        let mut budget =
-            if self.has_alarm(Alarm::Disk) || self.has_alarm(Alarm::Memory) { 0 } else { ROUND_BYTES };
+        let mut budget = if self.lacks_room() { 0 } else { ROUND_BYTES };
         let (mut is_complete, mut calls, mut failures) = (true, Vec::new(), Vec::new());
         // The first queue may take the whole budget, so the queues take turns.
         let first = usize::from(!self.copies.is_empty());
