@@ -9,10 +9,11 @@ from pathlib import Path
 import pika
 import pytest
 
-from cluster.backups import as_single_broker
+from cluster.backups import merge
 from cluster.members import start, together
 from cluster.replicas import are_current, leader_of
 from support.disks import damage, fill_disk, hanging_disk, journal_files
+from support.node import Node
 from support.processes import peak_memory
 from support.publishing import PERSISTENT, publish_numbers
 from support.steps import Inbox, get_bodies, get_one
@@ -377,9 +378,11 @@ def test_a_rebuilt_replica_and_a_restored_backup_share_bodies_between_queues(mem
     print("MiB on each node:", [used(node) for node in nodes])
     assert used(victim) <= 1.2 * min(used(first), used(second))
     first.ctl("backup", members.folder / "backup")
-    restored = as_single_broker(members, members.folder / "backup")
+    restored = members.make(kind=Node)
+    merge(members.folder / "backup", restored.folder / "data")
+    # A running broker adds an empty segment.
     assert sum(path.stat().st_size for path in restored.folder.glob("data/journal/*.segment")) <= used(first) * MIB
-    check(restored)
+    check(restored.start())
 
     victim.kill()
     together(victim.start(), first, second)
