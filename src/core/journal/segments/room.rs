@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::journal::{Journal, Shared, Space};
-use crate::segments::{Segment, State};
+use crate::segments::State;
 
 /// What claimed records do to the live bytes. All but one purpose leave the space for the next checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,8 @@ pub enum Purpose {
     /// records can always be regained.
     Move,
     /// They are about to be released, together with those that they replace. They must begin where growth may. That room
-    /// ends with a segment, which cannot be recycled before a record has begun the next one.
+    /// ends with a segment, which cannot be recycled before a record has begun the next one. While a compaction can begin,
+    /// they are moves, because their consumers may reject them.
     Drain,
     /// Their owner cannot free space without them. This leaves the room for a compaction that can begin.
     Release,
@@ -123,30 +124,29 @@ impl Drop for Claim {
 fn room_for(shared: &Shared, purpose: Purpose, claimed: u64) -> Option<u64> {
     let (room, next) = (&shared.room, shared.next.load(Ordering::Acquire));
     let before = |end: &AtomicU64| end.load(Ordering::Relaxed).saturating_sub(next).checked_sub(claimed);
-    let beside_compaction = || before(&room.release_end).map(|room| room - for_compaction(shared, room));
     match purpose {
         Purpose::Growth => before(&room.growth_end),
         Purpose::SmallGrowth => before(&room.small_growth_end),
         Purpose::Move => before(&room.move_end),
-        Purpose::Drain => before(&room.growth_end).filter(|it| *it > 0).and_then(|_| beside_compaction()),
-        Purpose::Release => beside_compaction(),
+        Purpose::Drain => {
+            let left = before(&room.growth_end).filter(|it| *it > 0).and(before(&room.release_end))?;
+            if next_compaction(shared, left).is_some() { before(&room.move_end) } else { Some(left) }
+        }
+        Purpose::Release => {
+            before(&room.release_end).map(|left| left - next_compaction(shared, left).unwrap_or(0))
+        }
         Purpose::Compaction => before(&room.release_end),
     }
 }
 
-/// The part of `room` that is left to compaction, which enlarges the room. 0 if none is urgent, or none fits.
+/// The bytes that the smallest urgent compaction needs, if it fits into `room`.
 #[cold]
-fn for_compaction(shared: &Shared, room: u64) -> u64 {
-    let (space, table) = (shared.space(), shared.table.read());
-    let can_be_copied = |it: &Segment| {
-        it.state == State::Sealed
-            && it.is_sparse(space)
-            && !it.is_damaged()
-            && with_padding(it.counts.live_bytes()) <= room
-    };
-    let is_due =
-        space != Space::Enough && table.iter().any(|it| it.counts.live_bytes() > 0 && can_be_copied(it));
-    if is_due { with_padding(shared.options.segment_size).min(room) } else { 0 }
+fn next_compaction(shared: &Shared, room: u64) -> Option<u64> {
+    let space = Some(shared.space()).filter(|it| *it != Space::Enough)?;
+    let table = shared.table.read();
+    let sparse =
+        table.iter().filter(|it| it.state == State::Sealed && it.is_sparse(space) && !it.is_damaged());
+    sparse.map(|it| with_padding(it.counts.live_bytes())).filter(|bytes| (1..=room).contains(bytes)).min()
 }
 
 impl Journal {
