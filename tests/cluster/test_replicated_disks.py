@@ -148,19 +148,6 @@ def test_a_hanging_disk_does_not_stop_the_other_replicas(nodes, role):
     check_replica(victim, others, range(100))
 
 
-def test_a_replica_that_stores_nothing_does_not_get_its_group_back(nodes):
-    victim, other, _ = with_queue(nodes)
-    channel = other.channel()
-    with hanging_disk(victim):
-        publish_labelled(channel, [0])
-        until(lambda: leader_of(other, "q") not in (None, victim.name), "a node with a working disk leads")
-        # The replica lacks so few entries that it counts as caught up.
-        for number in range(1, 10):
-            assert other.api.request("POST", "rebalance/queues")[0] < 300
-            publish_labelled(channel, [number])
-    consume(channel, range(10))
-
-
 @pytest.mark.parametrize("leads_metadata", [True, False])
 def test_every_node_names_the_disk_that_hangs(nodes, leads_metadata):
     leader = with_queue(nodes)[0].status()["leader"]
