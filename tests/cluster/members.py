@@ -91,10 +91,10 @@ class Member(Node):
         until(lambda: any(all(word in line for word in words) for line in self.log().splitlines()), f"a line with {words}", pause=0.05)
 
     def ctl(self, *arguments, code=0):
-        """What `fairlead ctl cluster` prints."""
+        """What `fairlead ctl cluster` prints. With None as the code, it may fail."""
         command = [binary(), "ctl", "--url", self.http, "--user", "guest:guest", "cluster", *arguments]
         ended = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
-        assert ended.returncode == code, ended.stderr
+        assert code in (None, ended.returncode), ended.stderr
         return ended.stdout + ended.stderr
 
 

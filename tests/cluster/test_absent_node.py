@@ -338,21 +338,24 @@ def test_messages_for_a_group_that_loses_all_replicas_reach_the_new_queues(membe
         return len(found) == 3 and found
 
     names = until(three_replicas, "the group has three replicas", pause=0.1)
-    *lost, last = [node for node in nodes if node.name in names]
-    first, _ = [node for node in nodes if node.name not in names]
+    lost = [node for node in nodes if node.name in names]
+    first, second = [node for node in nodes if node.name not in names]
     channel = first.channel()
     source = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work", "x-quorum-initial-group-size": 1}
     channel.queue_declare("source", durable=True, arguments=source)
     channel.basic_publish("", "source", "dead", PERSISTENT)
-    for node in (*lost, last):
+    for node in lost:
         node.kill()
     until(lambda: all(first.states()[name] != "up" for name in names), "the nodes are missed")
     channel.basic_reject(get_one(channel, "source", auto_ack=False).method.delivery_tag, requeue=False)
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(channel.basic_publish, "", "work", "waiting", PERSISTENT)
-        for node in lost:
-            first.ctl("forget", node.name, "--lost", "--redeclare", code=1)
-        assert [(row[1], row[4]) for row in rows(first.ctl("forget", last.name, "--lost", "--redeclare"))] == [("work", "true")]
+        # The ends of the lost nodes' incarnations may have reached only one survivor's log.
+        for survivor in (first, second):
+            *_, output = (survivor.ctl("forget", node.name, "--lost", "--redeclare", code=None) for node in lost)
+            if f"send the request to {second.name}" not in output:
+                break
+        assert [(row[1], row[4]) for row in rows(output)] == [("work", "true")], output
     confirmed = [b"waiting"] * (waiting.exception() is None)
     assert sorted(Inbox(first.channel(), "work").wait(1 + len(confirmed))) == [b"dead", *confirmed]
 

@@ -127,6 +127,13 @@ fn decide(
     }
     state.peers.entry(node).and_modify(|peer| peer.lost = true);
     let mut term = state.view.term;
+    let running = || state.peers.iter().filter(|(id, _)| state.sees(**id)).map(|(_, peer)| peer);
+    // This comes first, because the other node must get the commands for all lost nodes.
+    let longest = running().max_by_key(|peer| peer.process.heartbeat.last_entry);
+    if let Some(peer) = longest.filter(|peer| peer.process.heartbeat.last_entry > shared.store.last()) {
+        let other = &peer.contact.name;
+        return refuse(format!("{other} has a longer Raft log than this node; send the request to {other}"));
+    }
     for (id, peer) in &state.peers {
         let (other, heartbeat) = (&peer.contact.name, peer.process.heartbeat);
         // A silent node may have agreed on entries that this one would replace.
@@ -134,11 +141,6 @@ fn decide(
             return refuse(format!(
                 "{other} is also unreachable; restart it, or remove both nodes by sending this node the same \
                  command for {other}, with --lost and all other options, such as --redeclare"
-            ));
-        }
-        if state.sees(*id) && (heartbeat.last_entry > shared.store.last()) {
-            return refuse(format!(
-                "{other} has a longer Raft log than this node; send the request to {other}"
             ));
         }
         term = term.max(heartbeat.term);
