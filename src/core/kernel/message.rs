@@ -125,6 +125,9 @@ impl MessageView<'_> {
     /// The shared message that queues keep of this one, which has no origin id.
     #[must_use]
     pub fn to_shared_without_origin(&self) -> Arc<Message> {
+        if self.origin_id().is_none() {
+            return self.to_shared();
+        }
         let overlay = self.overlay.and_then(Overlay::without_origin);
         MessageView { overlay: overlay.as_ref(), ..*self }.to_shared()
     }

@@ -127,7 +127,12 @@ impl Rules for AtStartup<'_> {
                 // An entry without tags has no digest for them, so that adding an empty list is a change.
                 let tags =
                     tags.as_ref().map(|tags| tags.iter().map(|tag| format!("{tag},")).collect::<String>());
-                let tags = if *restricts { Some(format!("{tags:?} restricted")) } else { tags }.map(digest);
+                let tags = if *restricts {
+                    Some(tags.map_or("restricted".to_owned(), |tags| format!("[{tags}] restricted")))
+                } else {
+                    tags
+                }
+                .map(digest);
                 return match (
                     self.note(format!("{PASSWORD_OF}{name}"), secret),
                     tags.is_some_and(|tags| self.note(format!("{TAGS_OF}{name}"), tags)),

@@ -74,7 +74,7 @@ pub(crate) async fn body(request: QueueRequest<Download>) -> Result<BodyPart, Fa
         session.audit("read", &queue, None, 1);
         Ok(BodyPart(found.message.body.concat()))
     };
-    state.reading_slots.run(work).await
+    super::run_in(super::slot_for_answer(&state, &caller).await?, work).await
 }
 
 /// The messages to count.

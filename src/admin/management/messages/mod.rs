@@ -126,18 +126,11 @@ impl Slots {
         Slots::new((memory / (2 * READING_BYTES)).clamp(1, 2) as usize, "publishing large messages")
     }
 
-    /// Does work in a slot. The work continues if the client disconnects, because a search would otherwise outlive
-    /// its slot, and a transfer that ends between a publish and its confirm would duplicate messages.
     async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Failure>> + Send + 'static,
     ) -> Result<T, Failure> {
-        let slot = self.take().await?;
-        let task = tokio::spawn(async move {
-            let _slot = slot;
-            work.await
-        });
-        task.await.map_err(|_| Fault::Ending)?
+        run_in(self.take().await?, work).await
     }
 
     async fn take(&self) -> Result<OwnedSemaphorePermit, Failure> {
@@ -145,6 +138,26 @@ impl Slots {
         let slot = tokio::time::timeout(WAIT, free.acquire_owned()).await.ok().and_then(Result::ok);
         slot.ok_or_else(|| Failure::Unavailable(format!("{count} requests are already {doing}: try again")))
     }
+}
+
+/// A slot for a request whose answer has messages. The requests before it may have used up the room for such answers.
+async fn slot_for_answer(state: &AppState, caller: &Caller) -> Result<OwnedSemaphorePermit, Failure> {
+    let slot = state.reading_slots.take().await?;
+    crate::port::unread::check_room(state, caller)?;
+    Ok(slot)
+}
+
+/// Does work in a slot. The work continues if the client disconnects, because a search would otherwise outlive its slot,
+/// and a transfer that ends between a publish and its confirm would duplicate messages.
+async fn run_in<T: Send + 'static>(
+    slot: OwnedSemaphorePermit,
+    work: impl Future<Output = Result<T, Failure>> + Send + 'static,
+) -> Result<T, Failure> {
+    let task = tokio::spawn(async move {
+        let _slot = slot;
+        work.await
+    });
+    task.await.map_err(|_| Fault::Ending)?
 }
 
 /// How `payload` represents the body of a message.

@@ -11,7 +11,6 @@ use crate::answers::Fault;
 use crate::api::fields::{Fields, FromFields};
 use crate::model::Serialised;
 use crate::openapi::schemas::one_of;
-use crate::port::unread::check_room;
 use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -267,8 +266,7 @@ impl Listing {
 pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Failure> {
     let QueueRequest { state, caller, vhost, queue, body: Get { options, ackmode: outcome } } = request;
     let mut listing = Listing::new(options);
-    let _slot = state.reading_slots.take().await?;
-    check_room(&state, &caller)?;
+    let _slot = super::slot_for_answer(&state, &caller).await?;
     let mut session = Session::open(&state, &caller, vhost)?;
     while listing.room() > 0
         && let Some(received) = session.get(&queue).await?
@@ -284,12 +282,7 @@ pub(crate) async fn get(request: QueueRequest<Get>) -> Result<Json<Messages>, Fa
 pub(crate) async fn browse(request: QueueRequest<Browse>) -> Result<Json<Browsed>, Failure> {
     let QueueRequest { state, caller, vhost, queue, body } = request;
     let session = Session::open(&state, &caller, vhost)?;
-    let slots = state.reading_slots.clone();
-    let work = async move {
-        check_room(&state, &caller)?;
-        list(session, queue, body).await
-    };
-    slots.run(work).await.map(Json)
+    super::run_in(super::slot_for_answer(&state, &caller).await?, list(session, queue, body)).await.map(Json)
 }
 
 async fn list(mut session: Session, queue: String, request: Browse) -> Result<Browsed, Failure> {

@@ -5,6 +5,7 @@ use super::compare::{Comparison, Direction};
 use super::host::{Host, Objects, is_shared, is_state, total};
 use super::{is_forward, short_digest, target_queue, text};
 use crate::api::CtlError;
+use fairlead_kernel::settings::SUSPENDED_EXCHANGE;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use ureq::http::StatusCode;
@@ -13,8 +14,6 @@ const PREFIX: &str = "mqtt-subscription-";
 const GROUP_PREFIX: &str = "mqtt-share/";
 /// Only the broker can create this exchange, whose bindings are the memberships in shared subscriptions.
 const MEMBERS: &str = "amq.mqtt.members";
-/// Its bindings are the filters that their users are not permitted to have.
-const SUSPENDED: &str = "amq.mqtt.suspended";
 const OPTIONS: &str = "x-mqtt-subscription-opts";
 const EXPIRES: &str = "x-expires";
 /// With this argument, the first CONNACK reports no session, so that the client subscribes again and forgets its packet
@@ -54,7 +53,7 @@ pub(super) fn merged_name(queue: &str) -> String {
 /// The bindings of each queue, with those of a session under its [`merged_name`].
 fn bindings_by_queue(host: &Host) -> Result<BTreeMap<String, Vec<Value>>, CtlError> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    let is_active = |it: &Value| it["destination_type"] == "queue" && it["source"] != SUSPENDED;
+    let is_active = |it: &Value| it["destination_type"] == "queue" && it["source"] != SUSPENDED_EXCHANGE;
     for mut binding in host.bindings()?.into_iter().filter(is_active) {
         let merged = merged_name(text(&binding, "destination"));
         let mut arguments = binding["arguments"].as_object().cloned().unwrap_or_default();

@@ -147,12 +147,14 @@ impl Mover {
     async fn catch_up(&mut self) {
         let mut had_room = self.now();
         loop {
-            if self.send_round(false).await {
+            let is_complete = self.send_round(false).await;
+            if is_complete {
                 if self.may_close() {
                     return;
                 }
                 self.rest().await;
-            } else if !self.lacks_room() {
+            }
+            if is_complete || !self.lacks_room() {
                 had_room = self.now();
             } else if had_room.after_milliseconds(SHORTAGE_LASTS) <= self.now() {
                 self.free_room().await;
