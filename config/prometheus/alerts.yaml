@@ -155,8 +155,15 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ or $labels.pod $labels.instance }} is ahead of the system clock"
+          summary: "The clock of {{ or $labels.pod $labels.instance }} is ahead of the right time"
           runbook: docs/operating/alerts.md#fairleadclockahead
+      - alert: FairleadClocksDiffer
+        expr: max without (broker, code) (fairlead_finding{code="clock_differs"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The system clock of {{ or $labels.pod $labels.instance }} differs from those of the other nodes"
+          runbook: docs/operating/alerts.md#fairleadclocksdiffer
       - alert: FairleadTransactionInDoubt
         expr: fairlead_distributed_transactions_in_doubt > 0
         for: 1h
@@ -228,6 +235,20 @@ groups:
         annotations:
           summary: "{{ with $labels.peer }}Node {{ . }}{{ else }}A node{{ end }} of {{ or $labels.app_kubernetes_io_instance $labels.broker }} is unavailable"
           runbook: docs/operating/alerts.md#fairleadclusternodeaway
+      - alert: FairleadNodeHasNewerData
+        expr: max without (code) (fairlead:finding{code="newer_data", peer!=""})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.peer }} of {{ or $labels.app_kubernetes_io_instance $labels.broker }} has messages that the other nodes lack"
+          runbook: docs/operating/alerts.md#fairleadnodehasnewerdata
+      - alert: FairleadTooFewCopies
+        expr: group by (job, namespace, app_kubernetes_io_instance, broker) (fairlead:finding{code="too_few_copies"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues of {{ or $labels.app_kubernetes_io_instance $labels.broker }} have fewer than three copies"
+          runbook: docs/operating/alerts.md#fairleadtoofewcopies
       - alert: FairleadReplicaBehind
         expr: >-
           max by (job, namespace, app_kubernetes_io_instance, broker, replica) (

@@ -58,6 +58,47 @@ def go_back(intact, others, declares):
     assert get_bodies(others[0].channel(), "orders", 1) == BODIES[:1]
 
 
+def has_verdict(node):
+    return ("newer_data", "fairlead@c1") in [(it["code"], it["object"]["name"]) for it in node.api.get("findings")]
+
+
+def check_protected(*others):
+    """The other nodes know that c1 has newer data, even after their restart."""
+    until(lambda: all(map(has_verdict, others)), "the finding", pause=0.2)
+    await_quiet_metadata(others[0])
+    for node in others:
+        node.kill()
+    for node in together(*start(*others)):
+        assert "journal salvage --replicated" in node.ctl("forget", "c1", "--lost", "--redeclare", code=1)
+
+
+@pytest.mark.long
+def test_a_node_that_refuses_a_majority_of_old_copies_is_not_forgotten(members):
+    c1, c2, c3 = nodes = members.started(3)
+
+    def publish_and_halt(body):
+        c1.channel().queue_declare("orders", durable=True)
+        publish(c1.channel(), "orders", body, delivery_mode=2)
+        await_quiet_metadata(c1)
+        for node in nodes:
+            node.kill()
+
+    publish_and_halt(b"old")
+    for node in (c2, c3):
+        subprocess.run(["cp", "-a", node.folder / "data", node.folder / "copy"], check=True)
+    together(*start(*nodes))
+    publish_and_halt(b"new")
+    for node in (c2, c3):
+        shutil.rmtree(node.folder / "data")
+        (node.folder / "copy").rename(node.folder / "data")
+    together(*start(c2, c3))
+    publish(c2.channel(), "orders", *BODIES, delivery_mode=2)
+    c1.spawn()
+    until(lambda: has_verdict(c2), "the finding", pause=0.2)
+    c1.kill()
+    check_protected(c2, c3)
+
+
 @pytest.mark.parametrize("case", ["short log", *(pytest.param(it, marks=pytest.mark.long) for it in ("long log", "snapshot", "metadata"))])
 def test_the_intact_node_says_what_happened_and_its_messages_are_rescued(members, case):
     c1, c2, c3 = members.started(3)
@@ -90,6 +131,7 @@ def test_the_intact_node_says_what_happened_and_its_messages_are_rescued(members
     assert get_bodies(c3.channel(), "orders", len(newer + BODIES)) == newer + BODIES
 
     until(lambda: c2.states()["c1"] == "down", "the node is declared down")
-    c2.ctl("forget", "c1", "--redeclare")
+    check_protected(c2, c3)
+    c2.ctl("forget", "c1", "--redeclare", "--discard-messages")
     (c1.folder / "data").rename(c1.folder / "kept")
     together(c1.start(), c2, c3)

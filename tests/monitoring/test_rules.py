@@ -216,7 +216,11 @@ CASES = [
         "DiskStalled", broker("journal_unsynced_seconds", 30) | broker("journal_waiting_connections", 2) | broker("cluster_cut_off", 1) | MISSED,
         1, "critical", "The disk of broker-0 does not respond", **LONG,
     ),
-    Case("ClockAhead", finding("clock_ahead", targets=[BROKER]), 15, "warning", "The clock of broker-0 is ahead of the system clock"),
+    Case("ClockAhead", finding("clock_ahead", targets=[BROKER]), 15, "warning", "The clock of broker-0 is ahead of the right time"),
+    Case(
+        "ClocksDiffer", finding("clock_differs", targets=[BROKER]), 15, "warning",
+        "The system clock of broker-0 differs from those of the other nodes",
+    ),
     Case("DiskSlow", broker("journal_waiting_connections", 2), 5, "warning", "2 publishers on broker-0 are waiting for disk writes"),
     Case("DiskStalled", broker("journal_unsynced_seconds", 30), 1, "critical", "The disk of broker-0 does not respond"),
     Case(
@@ -289,6 +293,11 @@ CASES = [
         "TransactionInDoubt", broker("distributed_transactions_in_doubt", 2), 60, "warning",
         "2 prepared transactions on broker-0 are waiting for their transaction manager",
     ),
+    Case(
+        "NodeHasNewerData", finding("newer_data", targets=[PEER], peer="broker-0"), 1, "critical",
+        "Node broker-0 of broker has messages that the other nodes lack", AWAY,
+    ),
+    Case("TooFewCopies", finding("too_few_copies", **QUEUE), 15, "warning", "Queues of broker have fewer than three copies", CLUSTER),
     Case("ClusterNodeAway", gone(BROKER) | MISSED, 5, "warning", "Node broker-0 of broker is unavailable", AWAY, **LONG),
     Case(
         "QueuesDown", gone(BROKER) | MISSED | finding("queue_down", targets=[PEER], **QUEUE), 4, "critical",

@@ -234,6 +234,8 @@ pub enum ProblemCode {
     DiskLost,
     OwnDiskLost,
     OldCopy,
+    /// It has committed data that the rest of the cluster lacks.
+    NewerData,
     DifferentSecret,
     DuplicateName,
     Rejected,

@@ -14,7 +14,7 @@ pub trait Runtime: Send + Sync {
     fn spawn(&self, task: Boxed<()>);
     /// The time since some moment. It never goes back, and goes on while the process is stopped.
     fn now(&self) -> Duration;
-    /// The time since 1970. It is only compared with that of peers.
+    /// The time since 1970 by the system clock.
     fn wall_clock(&self) -> Duration;
     /// Wait until [`Runtime::now`] has reached the deadline.
     fn sleep_until(&self, deadline: Duration) -> Boxed<()>;

@@ -10,6 +10,7 @@ use replication::Replication;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 /// Part of the reason with which a node stops because a majority has started on old copies of its data directories.
 pub const DIVERGED: &str = "the leader lacks entries that are committed on this node";
@@ -86,6 +87,16 @@ pub trait Application: Send + Sync {
         0
     }
 
+    /// The time since 1970 by the application's clock. `None` if that is the system clock. This may be called at any
+    /// time.
+    fn time(&self) -> Option<Duration> {
+        None
+    }
+
+    /// From the first call on, the application's clock steps forward only to the times that it is given here. This is
+    /// called several times per second, and at any time.
+    fn follow_time(&self, _time: Option<Duration>) {}
+
     /// Checks that removing a node leaves every queue group with a majority.
     ///
     /// # Errors
@@ -131,9 +142,11 @@ pub trait AgreedLog: Send + Sync {
     fn isolation(&self, node: NodeId) -> Option<Isolation>;
 }
 
-/// What a node cannot reach. A lower value is better, and all nodes that hear the node get the same value.
+/// What separates a node from the others. A lower value is better, and all nodes that hear the node get the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Isolation {
+    /// Whether its application's clock is ahead of the cluster's time.
+    pub is_ahead: bool,
     /// Whether it hears no leader of the cluster metadata. If there is one, that leader will end the node's run.
     pub lacks_leader: bool,
     /// The number of running members that it does not hear.

@@ -9,7 +9,7 @@ use crate::log::proposer::RunLog;
 use crate::net::conversation::Outgoing;
 use crate::net::messages::{Heartbeat, Report};
 use crate::state::{Shared, State, Stopping};
-use crate::{LinkEnd, NodeId, RunId, format, link, net, rollback, status};
+use crate::{LinkEnd, NodeId, RunId, clocks, format, groups, link, net, rollback, status};
 
 const TICK: Duration = Duration::from_millis(200);
 /// How often the log says what this node waits for, and repeats a warning.
@@ -21,6 +21,8 @@ pub async fn tick(shared: Arc<Shared>) {
     let mut was_cut_off = false;
     loop {
         shared.runtime.sleep(TICK).await;
+        clocks::compare(&shared);
+        groups::keep_log_connections(&shared);
         let (due, waiting, cut_off) = shared.change(|state| {
             state.peers.values_mut().for_each(|peer| peer.process.told = None);
             let due = state.now >= report_at;
@@ -153,6 +155,8 @@ fn tell_application(shared: &Arc<Shared>, known: u64) {
     }
     let run = run_to_begin(shared, &shared.lock());
     if let Some(run) = run {
+        // A later step of the clock would shorten the first timeouts and delays.
+        clocks::compare(shared);
         let others: Vec<_> = shared.lock().other_runs().map(|(node, member)| (node, member.run)).collect();
         let open = |(node, peer)| link::open(shared, &**application, run, node, peer);
         let links: Vec<_> = others.into_iter().map(open).collect();

@@ -26,6 +26,21 @@ fn is_reachable(state: &State, node: NodeId) -> bool {
     may_talk_to(state, node) && state.connection(node).is_some()
 }
 
+fn log_connection(shared: &Arc<Shared>, state: &mut State, node: NodeId) -> Option<Caller> {
+    is_reachable(state, node).then_some(())?;
+    let slot = &mut state.peers.get_mut(&node)?.process.log_connection;
+    slot.take_if(|caller| caller.is_closed());
+    Some(slot.get_or_insert_with(|| Caller::open(shared, node, Purpose::Log)).clone())
+}
+
+/// Dials the log connections that are missing. A replica then knows before an election whether it could send entries.
+pub fn keep_log_connections(shared: &Arc<Shared>) {
+    let mut state = shared.lock();
+    for node in Vec::from_iter(reachable_nodes(&state)) {
+        log_connection(shared, &mut state, node);
+    }
+}
+
 impl Peers for GroupPeers {
     fn call(&self, node: NodeId, request: Bytes) -> Boxed<Option<Bytes>> {
         let shared = self.0.upgrade();
@@ -34,7 +49,9 @@ impl Peers for GroupPeers {
             // The permission and the connection are read together, so that both belong to the same process.
             let connection = {
                 let state = shared.lock();
-                state.connection(node).filter(|_| may_talk_to(&state, node)).cloned()?
+                // A replica that cannot send entries to a node must not win or keep its vote.
+                let sends_entries = state.peers.get(&node)?.process.log_problem.is_none();
+                state.connection(node).filter(|_| sends_entries && may_talk_to(&state, node)).cloned()?
             };
             match dial::call_on(connection, Request::Group(request)).await? {
                 Reply::Raft(reply) => Some(reply),
@@ -45,11 +62,8 @@ impl Peers for GroupPeers {
 
     fn log_connection(&self, node: NodeId) -> Option<Box<dyn Connection>> {
         let shared = self.0.upgrade()?;
-        let mut state = shared.lock();
-        is_reachable(&state, node).then_some(())?;
-        let slot = &mut state.peers.get_mut(&node)?.process.log_connection;
-        slot.take_if(|caller| caller.is_closed());
-        Some(Box::new(slot.get_or_insert_with(|| Caller::open(&shared, node, Purpose::Log)).clone()))
+        let caller = log_connection(&shared, &mut shared.lock(), node)?;
+        Some(Box::new(caller))
     }
 
     fn snapshot_connection(&self, node: NodeId) -> Option<Box<dyn Connection>> {

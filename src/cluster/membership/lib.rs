@@ -8,13 +8,16 @@
 //! - `format`: upgrades of the cluster format.
 //! - `ids`: the encoding of node and run ids.
 //! - `rollback`: detects a node that runs on an old copy of its data directory.
+//! - `newer_data`: remembers a node that has committed data which the others lack.
 //! - `driver`, `lease`: heartbeats and leases.
+//! - `clocks`: the time on which a majority agrees.
 //! - `reach`: tells a cut link from an absent node.
 //! - `log`: proposes and applies Raft log entries.
 //! - `groups`: connects the replicas of queue groups to the other nodes.
 //! - `net`: handshakes, and control, log and snapshot connections.
 //! - `link`: the frames of the application.
 
+mod clocks;
 mod driver;
 mod format;
 mod founding;
@@ -23,6 +26,7 @@ mod lease;
 mod link;
 mod log;
 mod net;
+mod newer_data;
 mod node;
 mod options;
 mod problem;
@@ -34,6 +38,7 @@ mod status;
 mod tests;
 mod transport;
 
+pub use clocks::{CLOCK_TOLERANCE, ClockReport, NodeClock};
 pub use fairlead_cluster_api::*;
 pub use fairlead_consensus::{Boxed, Fatal, Runtime, TokioRuntime};
 pub use log::forget::Removal;

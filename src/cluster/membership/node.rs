@@ -2,8 +2,8 @@
 
 use crate::options::check_peers;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fairlead_consensus::codec::Codec;
@@ -18,8 +18,8 @@ use crate::log::{forget, leader, proposer};
 use crate::net::messages::Request;
 use crate::state::{Shared, State, Stopping};
 use crate::{
-    Error, LinkEnd, NodeId, Options, OtherCluster, Parts, Removal, RunId, Secrets, Status, driver, link, net,
-    rollback, status,
+    ClockReport, Error, LinkEnd, NodeId, Options, OtherCluster, Parts, Removal, RunId, Secrets, Status,
+    clocks, driver, link, net, newer_data, rollback, status,
 };
 
 const FLUSH_WITHIN: Duration = Duration::from_millis(1500);
@@ -48,7 +48,8 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
     check_peers(&options.name, &options.peers)?;
     let storage = |error: fairlead_consensus::Error| Error::Storage(error.to_string());
     let Parts { runtime, transport, backend, application, fatal } = parts;
-    let scope = Scope::new(Arc::clone(&runtime), fatal);
+    let started = Arc::new(OnceLock::new());
+    let scope = Scope::new(Arc::clone(&runtime), newer_data::tell_before(fatal, Arc::clone(&started)));
     let opened = Store::open(backend, options.journal.clone(), Arc::clone(&scope)).map_err(storage)?;
     let (id, charter) = match opened.store.identity().map(Identity::decode).transpose().map_err(storage)? {
         None => (NodeId(runtime.random().max(1)), None),
@@ -89,6 +90,8 @@ pub fn start(options: Options, parts: Parts) -> Result<Started, Error> {
         published: Default::default(),
     });
     shared.turn.lock().set_replication(Arc::clone(&shared.replicas) as _);
+    started.get_or_init(|| Arc::downgrade(&shared));
+    clocks::compare(&shared);
     let node = Node(Arc::clone(&shared));
     scope.spawn(driver::tick(Arc::clone(&shared)));
     scope.spawn(async move {
@@ -146,6 +149,12 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> Status {
         status::of(&self.0)
+    }
+
+    /// How the clocks of the members differ.
+    #[must_use]
+    pub fn clocks(&self) -> ClockReport {
+        clocks::report(&self.0.lock())
     }
 
     /// The other cluster whose members keep connecting to this node, if there is one.

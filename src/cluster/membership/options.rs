@@ -44,7 +44,7 @@ pub struct Options {
     /// How long an empty node waits for a member of an existing cluster before it bootstraps a new one. See
     /// [`BOOTSTRAP_DELAY`](crate::BOOTSTRAP_DELAY).
     pub bootstrap_delay: Duration,
-    /// A peer whose wall clock differs by more is refused.
+    /// A peer whose time differs by more is refused.
     pub max_clock_difference: Duration,
     /// The cluster formats that this node offers.
     pub formats: RangeInclusive<u32>,

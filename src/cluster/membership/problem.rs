@@ -24,6 +24,8 @@ pub enum ProblemCode {
     OwnDiskLost,
     /// It runs on an old copy of its data directory.
     OldCopy,
+    /// It has committed data that the rest of the cluster lacks.
+    NewerData,
     /// The two nodes have no secret in common.
     DifferentSecret,
     /// Two running nodes have the same name.
@@ -61,6 +63,22 @@ impl Problem {
 
     pub fn disk_full() -> Problem {
         Problem { code: ProblemCode::DiskFull, text: "its disk has no space for the Raft log".to_owned() }
+    }
+
+    pub fn newer_data() -> Problem {
+        let text = "it has committed data that the other nodes lack; keep its data directory".to_owned();
+        Problem { code: ProblemCode::NewerData, text }
+    }
+
+    pub fn lost_packets() -> Problem {
+        let text =
+            "it connects, but its large packets do not arrive; check the MTU of the network".to_owned();
+        Problem { code: ProblemCode::Unreachable, text }
+    }
+
+    pub fn no_log_connection(failure: &Failure) -> Problem {
+        let text = format!("this node cannot open a connection to replicate to it: {failure}");
+        Problem { code: ProblemCode::Unreachable, text }
     }
 
     pub fn one_way(own_address: &str) -> Problem {

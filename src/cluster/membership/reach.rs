@@ -25,7 +25,7 @@ pub fn isolation(state: &State, node: NodeId) -> Option<Isolation> {
     };
     let running = state.roster.members.iter().filter(|(_, member)| member.running);
     let unheard = running.filter(|(other, _)| receives(state, node, **other) == Some(false)).count();
-    Some(Isolation { lacks_leader, unheard })
+    Some(Isolation { is_ahead: state.clocks.is_ahead(node), lacks_leader, unheard })
 }
 
 /// The names of the members that have been silent here for a while, or have not heard this node, although another node

@@ -14,6 +14,7 @@ use fairlead_consensus::{Group, Members, Replicas, Runtime, Scope, Store, View};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
+use crate::clocks::Clocks;
 use crate::founding::{Charter, Founding};
 use crate::lease::{Given, Held, LEASE};
 use crate::link::{LinkHandle, Traffic};
@@ -48,7 +49,7 @@ pub struct Shared {
     pub replicas: Arc<Replicas>,
     /// Who holds this has the turn to call the application.
     pub turn: Mutex<Arc<dyn Application>>,
-    /// Only for `Application::durable_position` and `Application::is_adopting`, which need no turn.
+    /// Only for the calls that may be made at any time.
     pub application: Arc<dyn Application>,
     pub state: Mutex<State>,
     /// Wakes all that wait for a condition, also when only time has passed.
@@ -91,6 +92,7 @@ pub struct State {
     /// The newest format that each node has offered in a handshake with this process.
     pub offered_formats: BTreeMap<NodeId, u32>,
     pub own_log: OwnLog,
+    pub clocks: Clocks,
     /// The run that the application was told of.
     pub run: Option<RunId>,
     /// By the peer's run.
@@ -136,6 +138,8 @@ pub struct Peer {
     pub last_sign: Duration,
     /// An operator has said that it never comes back.
     pub lost: bool,
+    /// Its last incarnation when it said that it has committed data which this node lacks.
+    pub newer_data_in: Option<RunId>,
     pub problem: Option<Problem>,
     pub traffic: Arc<Traffic>,
     pub process: Process,
@@ -152,8 +156,12 @@ pub struct Process {
     /// The open control connections that it has dialled.
     pub calls: usize,
     pub connection: Option<mpsc::Sender<Outgoing>>,
-    /// The connection for the log entries of queue groups. It is dialled when it is first needed.
+    /// The connection for the log entries of queue groups.
     pub log_connection: Option<Caller>,
+    /// Why the last attempt to dial that connection has failed.
+    pub log_problem: Option<Problem>,
+    /// Whether its last control connection has carried a handshake, and then nothing.
+    pub stalls_after_handshake: bool,
     pub heard: Option<Duration>,
     pub heartbeat: Heartbeat,
     /// The last heartbeat that was sent over the connection.

@@ -6,10 +6,9 @@ use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use crate::NodeId;
-use crate::lease;
 use crate::log::roster::{MAX_RUN, Member};
-use crate::state::{Shared, State};
+use crate::state::{Peer, Shared, State};
+use crate::{NodeId, lease, newer_data};
 
 /// The cluster as one node sees it. Identities are 16 hexadecimal digits.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -237,7 +236,13 @@ fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> N
     let is_one_way = state.connection(node).is_some() && peer.is_some_and(|peer| peer.process.calls == 0);
     let one_way = || (is_one_way && !state.sees(node)).then(|| Problem::one_way(&shared.contact().address));
     let disk_full = || (node == state.id && shared.store.is_disk_full()).then(Problem::disk_full);
-    let problem = peer.and_then(|peer| peer.problem.clone()).or_else(one_way).or_else(disk_full);
+    let of_peer = peer.and_then(|Peer { problem, process, .. }| {
+        let lost_packets = process.stalls_after_handshake.then(Problem::lost_packets);
+        problem.clone().or(lost_packets).or_else(|| process.log_problem.clone())
+    });
+    let has_lost_disk = of_peer.as_ref().is_some_and(|it| it.code == ProblemCode::DiskLost);
+    let newer_data = (newer_data::has(state, node) && !has_lost_disk).then(Problem::newer_data);
+    let problem = newer_data.or(of_peer).or_else(one_way).or_else(disk_full);
     NodeStatus {
         name: member.contact.name.clone(),
         id: Some(hex(node.0)),

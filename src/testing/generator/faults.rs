@@ -32,10 +32,8 @@ impl World {
         self.heal()?;
         self.fault = Some((node, fault));
         self.model.begin_fault();
-        self.model.has_stopped_groups |= matches!(
-            fault,
-            Fault::Outage | Fault::LostMajority | Fault::WrongMtu | Fault::CutLink(SHORT_PAUSE..)
-        );
+        self.model.has_stopped_groups |=
+            matches!(fault, Fault::Outage | Fault::LostMajority | Fault::CutLink(SHORT_PAUSE..));
         let is_lost = matches!(fault, Fault::Kill | Fault::PowerCut | Fault::FailingMachine);
         if matches!(fault, Fault::Restart | Fault::Drain) || (is_lost && self.model.is_cluster) {
             self.model.spare_node(node);
@@ -46,6 +44,7 @@ impl World {
                 | Fault::CutLink(..SHORT_PAUSE)
                 | Fault::BrokenLinks
                 | Fault::Rebalance
+                | Fault::ClockAhead(_)
         ) {
             self.model.doubt_node(node);
         }
@@ -71,19 +70,12 @@ impl World {
                 self.lose_process(node, u64::MAX);
             }
             Fault::Pause(time) | Fault::CutLink(time) => {
-                self.model.pause_consumers(node);
-                if fault == Fault::CutLink(time) {
-                    self.model.pause_consumers((node + 1) % self.plan.nodes);
-                }
                 self.site.begin(node, fault);
                 self.run_until(time, |_| false)?;
             }
             Fault::Drain => self.command_node("drain", node)?,
             Fault::Rebalance => _ = self.demand(node, "POST /api/rebalance/queues", "{}")?,
-            _ => {
-                self.model.has_wrong_clock |= matches!(fault, Fault::ClockAhead(_));
-                self.site.begin(node, fault);
-            }
+            _ => self.site.begin(node, fault),
         }
         let lasts = self.model.is_cluster || self.site.is_running(node);
         if lasts && !fault.ends_by_itself() { Ok(()) } else { self.heal() }
@@ -163,8 +155,6 @@ impl World {
         self.reconnect_at = None;
         match fault {
             Fault::Drain => self.command_node("resume", node)?,
-            // A broker keeps a time that was too late until it restarts.
-            Fault::ClockAhead(_) => self.crash(node, Fault::Kill),
             Fault::FailingSync(_) | Fault::LatePowerCut(_) => self.crash(node, Fault::PowerCut),
             _ => {}
         }

@@ -262,7 +262,7 @@ def test_a_restarted_broker_with_a_backlog_gives_no_all_clear_at_first(node):
     api = Client(node.start())
     until(lambda: api.get("overview")["findings_pending_seconds"] < 75, "the second round", pause=0.2)
     code, text = doctor(node)
-    assert (code, text.split(":")[0]) == (0, "Not known yet")
+    assert (code, text.split(":")[0]) == (3, "Not known yet")
 
 
 @pytest.mark.long

@@ -45,9 +45,9 @@ const STRACE: Need = Need {
 };
 const XFS: Need = Need { name: "mkfs.xfs", packages: &["xfsprogs"], is_there: || works("mkfs.xfs", &["-V"]) };
 const FAULTS: Need = Need {
-    name: "ip, nft, vde_switch and wirefilter",
-    packages: &["iproute2", "nftables", "vde-switch", "vde-wirefilter"],
-    is_there: || works("which", &["ip", "nft", "vde_switch", "wirefilter"]),
+    name: "ip, nft, vde_switch, wirefilter and faketime",
+    packages: &["iproute2", "nftables", "vde-switch", "vde-wirefilter", "faketime"],
+    is_there: || works("which", &["ip", "nft", "vde_switch", "wirefilter", "faketime"]),
 };
 const PYTHON_2: Need = Need {
     name: "Python 2.7 with pip, as python2.7, or by pyenv",

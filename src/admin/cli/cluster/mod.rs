@@ -77,7 +77,7 @@ pub enum Cluster {
         /// Declare the node's durable queues again, empty and with their bindings
         #[arg(long)]
         redeclare: bool,
-        /// Remove the node even if its durable local queues had messages; implied by --lost and --redeclare
+        /// Remove the node even if its local queues had messages (as --lost and --redeclare do), or it has newer data than the others
         #[arg(long)]
         discard_messages: bool,
     },

@@ -5,7 +5,7 @@ use crate::api::{CtlError, segment};
 use crate::escape::is_invisible;
 use serde_json::Value;
 
-/// Prints the findings. Any finding makes the command fail.
+/// Prints the findings. The command succeeds only if the broker knows that there are none.
 pub(super) fn run(call: &Call<'_>, vhost: Option<&str>) -> Result<String, CtlError> {
     let path = vhost.map_or_else(|| "findings".to_owned(), |vhost| format!("findings/{}", segment(vhost)));
     // This comes first, so that a round between the two requests cannot make an early, empty list look final.
@@ -13,7 +13,11 @@ pub(super) fn run(call: &Call<'_>, vhost: Option<&str>) -> Result<String, CtlErr
     let answer = call.api.get(&path)?;
     let findings = rows_of(&answer);
     if findings.is_empty() {
-        return Ok(call.done(&answer, &without_findings(&overview)));
+        let output = call.done(&answer, &without_findings(&overview));
+        if pending_seconds(&overview) == 0 {
+            return Ok(output);
+        }
+        return Err(CtlError::Unmet { output, reason: "the broker's health is not known yet".to_owned() });
     }
     let output = if call.json {
         format!("{answer:#}\n")
@@ -23,11 +27,15 @@ pub(super) fn run(call: &Call<'_>, vhost: Option<&str>) -> Result<String, CtlErr
     Err(CtlError::Unmet { output, reason: format!("problems found: {}", findings.len()) })
 }
 
+fn pending_seconds(overview: &Value) -> u64 {
+    overview["findings_pending_seconds"].as_u64().unwrap_or(0)
+}
+
 /// What an empty list of findings means.
 pub(super) fn without_findings(overview: &Value) -> String {
-    match overview["findings_pending_seconds"].as_u64() {
-        None | Some(0) => "No problems found.".to_owned(),
-        Some(seconds) => format!(
+    match pending_seconds(overview) {
+        0 => "No problems found.".to_owned(),
+        seconds => format!(
             "Not known yet: the broker has just started, and needs {seconds} s more to judge its queues."
         ),
     }

@@ -246,7 +246,7 @@ export interface ClusterNode {
   local_durable_queues: number;
   name: string;
   problem: string | null;
-  problem_code: "unreachable" | "not_running" | "one_way" | "not_joined" | "disk_lost" | "own_disk_lost" | "old_copy" | "different_secret" | "duplicate_name" | "rejected" | "disk_full" | null;
+  problem_code: "unreachable" | "not_running" | "one_way" | "not_joined" | "disk_lost" | "own_disk_lost" | "old_copy" | "different_secret" | "duplicate_name" | "rejected" | "newer_data" | "disk_full" | null;
   received_bytes: number;
   replicas: number;
   run: number | null;
@@ -606,7 +606,7 @@ export interface File {
 
 export interface Finding {
   action: string;
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "policy_overruled" | "dead_letters" | "client_id_contested" | "configuration_refused" | "publishes_lost" | "no_permissions" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "newer_data" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "too_few_copies" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "policy_overruled" | "dead_letters" | "client_id_contested" | "configuration_refused" | "publishes_lost" | "no_permissions" | "certificate_expires" | "login_backend" | "clock_differs" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   evidence: Record<string, number>;
   object: FindingObject;
   related: FindingObject[];
@@ -1352,7 +1352,7 @@ export interface QueueFilter {
 }
 
 export interface QueueFinding {
-  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "policy_overruled" | "dead_letters" | "client_id_contested" | "configuration_refused" | "publishes_lost" | "no_permissions" | "certificate_expires" | "login_backend" | "clock_ahead" | "journal_damaged" | "damage_repaired";
+  code: "memory_alarm" | "disk_alarm" | "disk_stalled" | "no_majority" | "newer_data" | "node_away" | "queue_down" | "messages_unreadable" | "dead_letters_lost" | "mqtt_stalled" | "too_few_copies" | "queue_paused" | "no_consumers" | "consumers_stalled" | "consumer_stuck" | "not_acknowledging" | "falling_behind" | "delivery_limited" | "messages_old" | "acknowledgement_timeouts" | "retries_dropped" | "redeliveries" | "bridge_stopped" | "bridge_holds" | "bridge_parked" | "bridge_paused" | "quota_reached" | "limit_refuses" | "ids_forgotten" | "limit_drops" | "reader_overtaken" | "reader_stalled" | "stream_unlimited" | "discards" | "unroutable" | "publishes_refused" | "dead_letter_exchange" | "policy_overruled" | "dead_letters" | "client_id_contested" | "configuration_refused" | "publishes_lost" | "no_permissions" | "certificate_expires" | "login_backend" | "clock_differs" | "clock_ahead" | "journal_damaged" | "damage_repaired";
   severity: "critical" | "warning";
   summary: string;
 }

@@ -88,7 +88,7 @@ pub(crate) async fn remove(
     set_duty(&state, &name, Duty::Leaving { shrink }, &by).await
 }
 
-/// Lets the preferred nodes take over their groups now. Without that, they do so after 30 s.
+/// Spreads the leaders, so that the nodes lead similar numbers of queues.
 pub(crate) async fn rebalance(State(state): State<AppState>, By(by): By) -> Answer<NoContent> {
     let Some(cluster) = &state.options.cluster else { return Ok(NoContent) };
     cluster.engine.rebalance().await?;

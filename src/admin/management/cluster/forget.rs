@@ -8,7 +8,7 @@ use crate::answers::{Answer, Fault};
 use crate::api::fields::{Body, Fields, FromFields};
 use axum::Json;
 use axum::extract::State;
-use fairlead_cluster::Node;
+use fairlead_cluster::{Node, ProblemCode, Status};
 use fairlead_engine::administration::Command;
 use fairlead_engine::events::Actor;
 use fairlead_engine::report::{BindingReport, ExchangeReport, QueueReport};
@@ -28,7 +28,7 @@ pub(crate) struct Forget {
     /// Remove the node even if the cluster has no majority.
     #[serde(default)]
     lost: bool,
-    /// Remove the node even if its durable local queues had messages. `lost` and redeclaring imply this.
+    /// Remove the node even if its durable local queues had messages, or if it has newer data than the others. `lost` and redeclaring imply only the former.
     #[serde(default)]
     discard_messages: bool,
 }
@@ -179,6 +179,9 @@ async fn remove_node(
         check_no_messages(&state, &name)?;
     }
     let status = node.status();
+    if !discard_messages {
+        check_no_newer_data(&status, &name)?;
+    }
     let peers = status.member_addresses();
     let members: Vec<_> = status.nodes.into_iter().filter(is_member).collect();
     let (before, replaced, without_majority) = if redeclare {
@@ -226,6 +229,15 @@ async fn remove_node(
         queues.push(ForgottenQueue { vhost, name, messages, bindings, redeclared, error });
     }
     Ok(Forgotten { queues, nodes, without_majority, peers })
+}
+
+fn check_no_newer_data(status: &Status, name: &str) -> Result<(), Fault> {
+    if status.nodes.iter().any(|it| it.name == name && it.problem_code == Some(ProblemCode::NewerData)) {
+        return Err(Fault::WouldLoseQueues(format!(
+            "{name} has committed data that the other nodes lack; copy its messages with `fairlead journal salvage --replicated`, and then add --discard-messages"
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses if the last statistics of a stopped node show messages that no other node has.

@@ -24,8 +24,8 @@ use crate::model::{self, Empty};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use fairlead_cluster::{Error, Node, NodeState, NodeStatus, Status};
-use fairlead_engine::cluster::NodeHandle;
+use fairlead_cluster::{ClockReport, Error, Node, NodeState, NodeStatus, Status};
+use fairlead_engine::cluster::{NodeHandle, Replicate};
 use fairlead_engine::report::NotReady;
 use fairlead_engine::{Broker, NodeAlarm};
 use fairlead_kernel::refusal::Unavailable;
@@ -120,7 +120,11 @@ impl Cluster {
             .iter()
             .any(|node| node.name != status.name && is_member(node) && node.state != NodeState::Up)
         {
-            add(false, "node_away", "another node is unavailable, so its local queues cannot be used");
+            add(
+                false,
+                "node_away",
+                "another node is unavailable, so the queues that depend on it cannot be used",
+            );
         }
         reasons
     }
@@ -133,6 +137,14 @@ impl Cluster {
 
     pub(crate) fn status(&self) -> Status {
         self.node.status()
+    }
+
+    pub(crate) fn clocks(&self) -> ClockReport {
+        self.node.clocks()
+    }
+
+    pub(crate) fn replicate(&self) -> Replicate {
+        self.engine.replicate()
     }
 
     /// The cluster's identity, once it is founded.
@@ -205,7 +217,7 @@ pub(crate) async fn refresh_figures(state: &AppState) {
 }
 
 /// Until a node belongs to a cluster, it lists the peers of its configuration.
-fn is_member(node: &NodeStatus) -> bool {
+pub(crate) fn is_member(node: &NodeStatus) -> bool {
     node.id.is_some()
 }
 

@@ -83,6 +83,8 @@ catalogue! {
         "Check the volume and its connection to the machine. Restarting the broker does not help.";
     NoMajority: "no_majority", Critical, Lasting(0), "FairleadClusterNodeNotServing",
         "Run `fairlead ctl cluster status` for the cause. Start the missing nodes, or repair the network between them.";
+    NewerData: "newer_data", Critical, Lasting(0), "FairleadNodeHasNewerData",
+        "Keep the node's data directory. Copy its messages with `fairlead journal salvage --replicated`, as described under 'Recover after a start from old copies' in the manual.";
     NodeAway: "node_away", Critical, Lasting(0), "FairleadClusterNodeAway",
         "Run `fairlead ctl cluster status` for the cause, and start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
     // A second round rules out the planned handover of a group.
@@ -94,6 +96,8 @@ catalogue! {
         "Bind a queue with enough room to the dead-letter exchange.";
     MqttStalled: "mqtt_stalled", Critical, Lasting(MINUTE), "FairleadMqttStalled",
         "End any alarm or outage first. Otherwise, read the log of the node that runs this queue, and restart that node.";
+    TooFewCopies: "too_few_copies", Warning, Lasting(MINUTE), "FairleadTooFewCopies",
+        "Add a node, or wait until a new one has caught up. If the cluster should stay this small, set cluster.replicate to none.";
     QueuePaused: "queue_paused", Warning, Lasting(MINUTE), "FairleadQueuePaused",
         "Resume the queue with `fairlead ctl queues resume`.";
     NoConsumers: "no_consumers", Warning, Lasting(MINUTE), "FairleadQueueNotConsumed",
@@ -163,7 +167,10 @@ catalogue! {
         "Replace the certificate's files. The broker reloads them.";
     LoginBackend: "login_backend", Critical, Lasting(0), "FairleadLoginBackendDown",
         "Start the directory or the service, or correct its address, CA and password under auth_backends.";
-    ClockAhead: "clock_ahead", Warning, Lasting(0), "FairleadClockAhead",
+    // A second round rules out the delayed heartbeats that a node reads after a pause.
+    ClockDiffers: "clock_differs", Warning, Lasting(1), "FairleadClocksDiffer",
+        "Synchronise the system clocks of all nodes, for example with NTP.";
+    ClockAhead: "clock_ahead", Warning, Lasting(1), "FairleadClockAhead",
         "Check that the system clock is right, and restart the broker.";
     JournalDamaged: "journal_damaged", Warning, Lasting(MINUTE), "FairleadJournalDamaged",
         "Start all nodes, and free disk space. If a local queue has a damaged page, use `fairlead journal salvage`.";

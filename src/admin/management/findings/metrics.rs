@@ -31,7 +31,9 @@ impl<'a> Series<'a> {
     fn of(Finding { code, object, evidence, .. }: &'a Finding, node: &str) -> Option<Series<'a>> {
         let size = Reverse(evidence.first().and_then(|(_, count)| count.checked_ilog10()));
         let (label, name, size) = match object.kind {
-            "node" if *code == Code::NodeAway => ("peer", object.name.rsplit('@').next()?, size),
+            "node" if matches!(code, Code::NodeAway | Code::NewerData) => {
+                ("peer", object.name.rsplit('@').next()?, size)
+            }
             "node" if *object.name == *node => ("", "", size),
             "node" => return None,
             // Metrics need no login, so they do not reveal client ids.

@@ -7,7 +7,8 @@
 //! - `consumers`: single consumers that are stuck.
 //! - `discards`: lost dead letters and expired queues.
 //! - `streams`, `fair_keys`: what only the node that runs a queue knows.
-//! - `nodes`, `bridges`, `quotas`: the symptoms of nodes, bridges and virtual hosts.
+//! - `nodes`, `clocks`, `bridges`, `quotas`: the symptoms of nodes, bridges and virtual hosts.
+//! - `copies`: queues with too few replicas.
 //! - `refusals`: publishers and users that keep being refused.
 //! - `takeovers`: MQTT client ids whose connections keep being replaced.
 //! - `permissions`: users that cannot connect.
@@ -16,7 +17,9 @@
 //! - `metrics`: the result, as alerts read it.
 
 mod bridges;
+mod clocks;
 mod consumers;
+mod copies;
 mod dead_letters;
 mod discards;
 mod fair_keys;
@@ -113,6 +116,7 @@ impl Rounds {
         let mut symptoms = self.scanned(state, now);
         symptoms.extend(nodes::of_this_node(state, &self.scan));
         symptoms.extend(nodes::of_other_nodes(state));
+        symptoms.extend(clocks::symptoms(state));
         symptoms.extend(quotas::symptoms(state));
         symptoms.extend(permissions::symptom(state));
         symptoms.extend(self.losses.symptoms(state).chain(nodes::of_certificates(
@@ -134,7 +138,7 @@ impl Rounds {
         self.holders.add_symptoms(&mut symptoms);
         let tracker = state.findings.current().tracker.next(now, symptoms);
         let observed = now.saturating_sub(*self.first.get_or_insert(now)) / 1000;
-        let needs_history = tracker.has_undecided() || self.scan.has_work;
+        let needs_history = tracker.has_undecided() || self.scan.has_unproven_work;
         let pending_seconds =
             if needs_history { published::NEEDED_HISTORY.saturating_sub(observed) } else { 0 };
         let blocked_keys = self.scan.blocked_keys.clone();

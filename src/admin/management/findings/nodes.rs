@@ -4,6 +4,7 @@ use super::kinds::Code;
 use super::scan::Scan;
 use super::tracker::{Object, Symptom};
 use crate::{AppState, Listeners, cluster};
+use fairlead_cluster::{NodeState, ProblemCode};
 use fairlead_engine::budget;
 use fairlead_engine::counters::Counter;
 
@@ -13,9 +14,9 @@ pub(super) const MEMORY_ALARM: &str = "Publishers are blocked, because the broke
 const DISK_ALARM: &str = "Publishers are blocked, because the disk is almost full.";
 const OTHER_DISK_ACTION: &str = "Consume or purge the largest queues, which `fairlead ctl doctor` names on that node, or \
     enlarge its disk. Stopping that node unblocks the publishers of replicated queues at once.";
+const NEWER_DATA: &str =
+    "The node has committed data that the other nodes lack, because they run on old copies of theirs.";
 const DISK_STALLED: &str = "The disk does not respond, so nothing can be stored on it.";
-/// The broker's clock is reported from this many seconds ahead of the system clock.
-const CLOCK_NOTICE: u64 = 2;
 
 /// The counters of lost and repaired messages in the previous round.
 #[derive(Default)]
@@ -39,6 +40,10 @@ impl Losses {
 }
 
 pub(super) fn not_joined(state: &AppState) -> Symptom {
+    let nodes = state.options.cluster.as_ref().map(|it| it.status().nodes).unwrap_or_default();
+    if 2 * nodes.iter().filter(|it| it.problem_code == Some(ProblemCode::OldCopy)).count() > nodes.len() {
+        return Symptom::new(Code::NewerData, Object::node(&state.options.node), NEWER_DATA, &[]);
+    }
     let summary =
         "The node has not joined its cluster, so it serves no clients, and its lists may be incomplete.";
     Symptom::new(Code::NoMajority, Object::node(&state.options.node), summary, &[])
@@ -116,12 +121,6 @@ pub(super) fn of_this_node(state: &AppState, scan: &Scan) -> Vec<Symptom> {
         _ => None,
     };
     let mut symptoms: Vec<_> = reasons.iter().filter_map(|it| of_reason(it.reason)).collect();
-    let ahead = state.broker.clock().lead().as_secs_f64().round() as u64;
-    if ahead >= CLOCK_NOTICE {
-        let summary =
-            format!("The broker's clock is {ahead} s ahead of the system clock, which was set back.");
-        symptoms.push(Symptom::new(Code::ClockAhead, node(), summary, &[("ahead_seconds", ahead)]));
-    }
     if let Some(segments) = state.source.journal().map(|it| it.damaged_segments).filter(|count| *count > 0) {
         let summary = "The journal has damaged files that could not be emptied yet.";
         symptoms.push(Symptom::new(Code::JournalDamaged, node(), summary, &[("segments", segments)]));
@@ -160,13 +159,21 @@ pub(super) fn of_certificates(state: &AppState, listeners: &Listeners, now: u64)
 }
 
 pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
+    let Some(status) = state.options.cluster.as_ref().map(|it| it.status()) else { return Vec::new() };
     let mut symptoms = Vec::new();
-    for (name, is_up) in cluster::other_nodes(state) {
+    for node in status.nodes.iter().filter(|node| node.name != status.name && cluster::is_member(node)) {
+        let (name, is_up) = (cluster::full_name(&node.name), node.state == NodeState::Up);
+        if node.problem_code == Some(ProblemCode::NewerData) {
+            symptoms.push(Symptom::new(Code::NewerData, Object::node(&name), NEWER_DATA, &[]));
+        } else if !is_up {
+            let cause = node.problem.as_ref().map(|problem| format!("The cause: {problem}."));
+            let away = Symptom::new(Code::NodeAway, Object::node(&name), "The node is unavailable.", &[]);
+            symptoms.push(away.with_detail(cause));
+        }
         let (memory, disk, is_stalled) = cluster::alarm_of(state, &name)
             .filter(|_| is_up)
             .map_or((false, false, false), |it| (it.memory, it.disk, it.is_stalled));
         let all = [
-            (!is_up, Code::NodeAway, "The node is unavailable."),
             (memory, Code::MemoryAlarm, MEMORY_ALARM),
             (disk, Code::DiskAlarm, DISK_ALARM),
             (is_stalled, Code::DiskStalled, DISK_STALLED),

@@ -1,11 +1,12 @@
 //! Reads the figures of all queues and exchanges, and compares them with those of the previous scan.
 
 use super::bridges;
+use super::copies::Copies;
 use super::dead_letters::DeadLetterRoutes;
 use super::fair_keys::{BlockedKeys, Suspect};
 use super::kinds::Code;
 use super::policies::Ties;
-use super::queues::holders::{MIN_HELD, Thresholds};
+use super::queues::holders::{Threshold, Thresholds};
 use super::queues::workers::{DAY, HostWorkers};
 use super::queues::{Figures, History, Purpose, too_old, unlimited};
 use super::streams::Streams;
@@ -80,27 +81,30 @@ pub(super) struct Scan {
     expiring: [BTreeSet<Object>; 2],
     /// The unroutable messages of each exchange, by its traffic and by the account of discards.
     unroutable: HashMap<Key, [u64; 2]>,
-    /// Whether a queue has consumers, and messages for them.
-    pub(super) has_work: bool,
+    /// Whether a queue has consumers and messages for them, and they have not acknowledged one yet.
+    pub(super) has_unproven_work: bool,
     /// Whether one consumer could be stuck while another one works.
     pub(super) has_shared_work: bool,
     /// The queues of this node with the most memory, and with the most bytes of messages.
     pub(super) largest: [Vec<(u64, Object)>; 2],
 }
 
-/// The nodes and groups that cannot serve their queues.
+/// The nodes and groups that cannot serve their queues, or lack replicas.
 #[derive(Hash)]
 struct Outages {
     nodes: BTreeMap<String, bool>,
     leaderless_groups: Vec<u8>,
+    copies: Copies,
 }
 
 impl Outages {
     fn of(state: &AppState) -> Outages {
-        let leaderless = cluster::groups(state).into_iter().filter(|group| group.leader.is_none());
+        let groups = cluster::groups(state);
+        let leaderless = groups.iter().filter(|group| group.leader.is_none());
         Outages {
             nodes: cluster::other_nodes(state),
             leaderless_groups: leaderless.map(|group| group.id).collect(),
+            copies: Copies::of(state, &groups),
         }
     }
 
@@ -128,7 +132,7 @@ impl Scan {
     /// Returns the symptoms at `time`, in milliseconds. The first scan finds only the events of this node.
     pub(super) fn run(&mut self, state: &AppState, time: u64) -> Vec<Symptom> {
         let (mut symptoms, outages) = (Vec::new(), Outages::of(state));
-        (self.has_work, self.has_shared_work, self.watches_ages, self.suspects, self.largest) =
+        (self.has_unproven_work, self.has_shared_work, self.watches_ages, self.suspects, self.largest) =
             Default::default();
         self.thresholds.clear();
         self.expiring[1] = std::mem::take(&mut self.expiring[0]);
@@ -204,8 +208,9 @@ impl Scan {
         let limit = purpose.delivery.max_unacked_per_key;
         purpose.has_blocked_keys = limit.is_some() && self.blocked_keys.contains_key(&object());
         purpose.age_threshold.take_if(|_| report.stream.is_some() || report.settings.reservation.is_some());
-        if now.unacknowledged >= MIN_HELD && !purpose.delivery.is_paused {
-            self.thresholds.extend(purpose.age_threshold.map(|threshold| (object(), threshold)));
+        let threshold = Threshold::new(purpose.age_threshold);
+        if now.unacknowledged >= threshold.held && !purpose.delivery.is_paused && report.stream.is_none() {
+            self.thresholds.insert(object(), threshold);
         }
         let symptoms: Vec<_> = history.observe(time, now, purpose, &object).collect();
         let is_held_up = |it: &Symptom| {
@@ -214,7 +219,7 @@ impl Scan {
         if let Some(limit) = limit.filter(|_| symptoms.iter().any(is_held_up)) {
             self.suspects.push(Suspect { queue: object(), ready: now.ready, limit });
         }
-        self.has_work |= now.has_work();
+        self.has_unproven_work |= now.has_work() && now.counts.acknowledged == 0;
         self.has_shared_work |= now.consumers > 1 && now.unacknowledged > 0;
         symptoms
     }
@@ -275,6 +280,7 @@ impl Scan {
             self.streams.note(self.count, record.id(), &report, is_old);
             symptoms.extend(defect.map(|text| Symptom::new(Code::DeadLetterExchange, object(), text, &[])));
             symptoms.extend(bridges::parked(&report));
+            symptoms.extend(outages.copies.symptom(&report));
             symptoms.extend(unlimited(&report, record.effective_limits(), &object));
             self.note_size(&report);
         }

@@ -52,6 +52,7 @@ fn code(code: source::ProblemCode) -> ProblemCode {
         source::ProblemCode::DiskLost => ProblemCode::DiskLost,
         source::ProblemCode::OwnDiskLost => ProblemCode::OwnDiskLost,
         source::ProblemCode::OldCopy => ProblemCode::OldCopy,
+        source::ProblemCode::NewerData => ProblemCode::NewerData,
         source::ProblemCode::DifferentSecret => ProblemCode::DifferentSecret,
         source::ProblemCode::DuplicateName => ProblemCode::DuplicateName,
         source::ProblemCode::Rejected => ProblemCode::Rejected,

@@ -122,8 +122,7 @@ impl Host for LogHost {
     fn snapshot(&self) -> Bytes {
         let application = self.0.turn.lock().snapshot().into();
         let state = self.0.lock();
-        let snapshot =
-            Snapshot::new(state.roster.clone(), application).with_positions(state.attested_positions.clone());
+        let snapshot = Snapshot::new(state.roster.clone(), state.attested_positions.clone(), application);
         drop(state);
         snapshot.encode()
     }

@@ -15,7 +15,7 @@ use super::roster::{Command, MAX_RUN};
 use crate::lease::micros;
 use crate::net::messages::{Reply, Request};
 use crate::state::{Shared, State, Stopping};
-use crate::{AgreedLog, NodeId, RunId, format, net, rollback};
+use crate::{AgreedLog, NodeId, RunId, format, net, newer_data, rollback};
 
 /// An entry takes no further change when it has so many bytes.
 const ENTRY_BYTES: usize = 32 << 10;
@@ -108,6 +108,7 @@ fn wanted(shared: &Shared, state: &mut State) -> Vec<Command> {
             commands.push(Command::End { run: member.run });
         }
     }
+    commands.extend(newer_data::unlogged(state));
     // Another leader may run the previous release, and serve older members that would not survive the new format.
     if format::is_unsupported(shared, state) && !state.leads() {
         return commands;

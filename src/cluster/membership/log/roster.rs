@@ -66,6 +66,11 @@ pub enum Command {
         node: NodeId,
         position: u64,
     },
+    /// The node, whose last run this is, has committed data that the others lack.
+    HasNewerData {
+        node: NodeId,
+        run: RunId,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,6 +92,8 @@ pub struct Roster {
     pub last_run: RunId,
     /// `None` until the format is first raised.
     pub raised: Option<Raised>,
+    /// The members that have committed data which the others lack.
+    pub newer_data: BTreeSet<NodeId>,
 }
 
 /// The part of the roster that a cluster gets when it first raises its format.
@@ -100,30 +107,47 @@ pub struct Raised {
 /// It has a tag, so that another format can follow.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Snapshot {
-    First { roster: Roster, application: Bytes },
-    Second { roster: Roster, raised: Raised, application: Bytes },
-    Third { roster: Roster, raised: Raised, positions: BTreeMap<NodeId, u64>, application: Bytes },
+    First {
+        roster: Roster,
+        application: Bytes,
+    },
+    Second {
+        roster: Roster,
+        raised: Raised,
+        application: Bytes,
+    },
+    Third {
+        roster: Roster,
+        raised: Raised,
+        positions: BTreeMap<NodeId, u64>,
+        application: Bytes,
+    },
+    Fourth {
+        roster: Roster,
+        raised: Raised,
+        positions: BTreeMap<NodeId, u64>,
+        newer_data: BTreeSet<NodeId>,
+        application: Bytes,
+    },
 }
 
 impl Snapshot {
-    pub fn new(mut roster: Roster, application: Bytes) -> Snapshot {
+    /// The oldest form that holds this state. `positions` are the attested journal positions.
+    pub fn new(mut roster: Roster, positions: BTreeMap<NodeId, u64>, application: Bytes) -> Snapshot {
+        let newer_data = std::mem::take(&mut roster.newer_data);
         match roster.raised.take() {
             None => Snapshot::First { roster, application },
+            Some(raised) if !newer_data.is_empty() => {
+                Snapshot::Fourth { roster, raised, positions, newer_data, application }
+            }
+            Some(raised) if !positions.is_empty() => {
+                Snapshot::Third { roster, raised, positions, application }
+            }
             Some(raised) => Snapshot::Second { roster, raised, application },
         }
     }
 
-    /// Adds the attested journal positions.
-    pub fn with_positions(self, positions: BTreeMap<NodeId, u64>) -> Snapshot {
-        match self {
-            Snapshot::Second { roster, raised, application } if !positions.is_empty() => {
-                Snapshot::Third { roster, raised, positions, application }
-            }
-            other => other,
-        }
-    }
-
-    /// The roster, the attested journal positions, and the application's state.
+    /// The arguments of [`Snapshot::new`].
     pub fn into_parts(self) -> (Roster, BTreeMap<NodeId, u64>, Bytes) {
         match self {
             Snapshot::First { roster, application } => (roster, BTreeMap::new(), application),
@@ -133,11 +157,14 @@ impl Snapshot {
             Snapshot::Third { roster, raised, positions, application } => {
                 (Roster { raised: Some(raised), ..roster }, positions, application)
             }
+            Snapshot::Fourth { roster, raised, positions, newer_data, application } => {
+                (Roster { raised: Some(raised), newer_data, ..roster }, positions, application)
+            }
         }
     }
 }
 
-/// `raised` is encoded beside the roster, by `Snapshot::Second`.
+/// A [`Snapshot`] encodes the later fields beside the roster.
 impl Codec for Roster {
     fn put(&self, out: &mut Vec<u8>) {
         self.members.put(out);
@@ -149,7 +176,7 @@ impl Codec for Roster {
         let members = Codec::get(input)?;
         let forgotten = Codec::get(input)?;
         let last_run = Codec::get(input)?;
-        Ok(Roster { members, forgotten, last_run, raised: None })
+        Ok(Roster { members, forgotten, last_run, ..Roster::default() })
     }
 }
 
@@ -160,6 +187,7 @@ codec!(enum Snapshot {
     0 => First { roster, application },
     1 => Second { roster, raised, application },
     2 => Third { roster, raised, positions, application },
+    3 => Fourth { roster, raised, positions, newer_data, application },
 });
 codec!(enum Command {
     0 => Admit { node, contact },
@@ -170,6 +198,7 @@ codec!(enum Command {
     5 => RaiseFormat { format },
     6 => Attest { node, index },
     7 => AttestPosition { node, position },
+    8 => HasNewerData { node, run },
 });
 
 impl Member {
@@ -215,6 +244,7 @@ impl Roster {
             Command::Forget { node } => {
                 if let Some(mut member) = self.members.remove(node) {
                     self.forgotten.insert(*node);
+                    self.newer_data.remove(node);
                     self.raised.as_mut().map(|raised| raised.attested.remove(node));
                     agreed.extend(member.end());
                     agreed.push(Agreed::NodeForgotten(*node));
@@ -225,6 +255,7 @@ impl Roster {
                 let again = *process == member.process && *after == member.run;
                 if (*process > member.process || again) && self.last_run < MAX_RUN {
                     agreed.extend(member.end());
+                    self.newer_data.remove(node);
                     self.last_run.0 += 1;
                     let run = self.last_run;
                     *member = Member {
@@ -248,6 +279,9 @@ impl Roster {
                     let attested = raised.attested.entry(*node).or_default();
                     *attested = (*attested).max(*index);
                 }
+            }
+            Command::HasNewerData { node, run } => {
+                self.newer_data.extend(self.members.get(node).filter(|it| it.run == *run).map(|_| *node));
             }
             // `rollback::apply` keeps the positions.
             Command::AttestPosition { .. } => {}

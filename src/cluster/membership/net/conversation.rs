@@ -6,6 +6,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fairlead_consensus::codec::Codec;
@@ -21,7 +22,7 @@ use super::messages::{Heartbeat, Message, Reply, Report, Request};
 use super::{Failure, KEEP_ALIVE, MAX_SILENT_PERIODS, printable};
 use crate::log::roster::Command;
 use crate::state::{Peer, Shared};
-use crate::{RunId, Stream, founding, groups};
+use crate::{RunId, Stream, clocks, founding, groups, newer_data};
 
 /// The most requests that wait to be sent, or to be answered.
 pub const MAX_REQUESTS: usize = 64;
@@ -32,6 +33,10 @@ const MAX_MESSAGE: usize = 128 << 10;
 /// This bounds a snapshot, and a change.
 const MAX_BULK_MESSAGE: usize = 1 << 30;
 const HEADER: usize = 4;
+/// Padding that fills a jumbo frame precedes the first heartbeat of a connection, and later ones at this interval. On a
+/// path that loses large packets, heartbeats then stop as messages do, and the node counts as unreachable.
+const PAD_EVERY: Duration = Duration::from_secs(5);
+static PADDING: [u8; 9216] = [0; _];
 
 pub enum Outgoing {
     Heartbeat { heartbeat: Heartbeat, report: Report, position: u64 },
@@ -54,6 +59,8 @@ pub struct Conversation<'a> {
     timer: Boxed<()>,
     heard: bool,
     silent_periods: u32,
+    next_padding: Duration,
+    has_messages: bool,
 }
 
 /// Use a connection for one request.
@@ -95,6 +102,8 @@ impl<'a> Conversation<'a> {
             timer: shared.runtime.sleep(KEEP_ALIVE),
             heard: false,
             silent_periods: 0,
+            next_padding: Duration::ZERO,
+            has_messages: false,
         }
     }
 
@@ -107,6 +116,8 @@ impl<'a> Conversation<'a> {
         if is_call {
             self.change_peer(|peer| {
                 peer.process.calls = peer.process.calls.saturating_sub(1);
+                peer.process.stalls_after_handshake =
+                    matches!(failure, Failure::Silent) && !self.has_messages;
                 peer.redial.notify_one();
             });
         }
@@ -134,6 +145,7 @@ impl<'a> Conversation<'a> {
         while let Poll::Ready(frame) = self.input.poll_frame(context, &mut *self.stream, &mut self.heard)? {
             let body = Bytes::copy_from_slice(&frame[HEADER..]);
             self.input.consume(HEADER + body.len());
+            self.has_messages = true;
             self.take(Message::decode(body)?)?;
             if self.queue.is_none() && self.output.len() > MAX_MESSAGE {
                 return Err(Failure::Broken("it does not read its replies".into()));
@@ -170,6 +182,10 @@ impl<'a> Conversation<'a> {
         {
             match outgoing.ok_or_else(replaced)? {
                 Outgoing::Heartbeat { heartbeat, report, position } => {
+                    self.pad_if_due();
+                    if self.peer.formats.1.min(*self.shared.options.formats.end()) >= clocks::READINGS_FROM {
+                        self.put(&Message::Clock(clocks::own_reading(self.shared)));
+                    }
                     self.put(&Message::Position(position));
                     self.put(&Message::Report(report));
                     self.put(&Message::Heartbeat(heartbeat));
@@ -182,6 +198,15 @@ impl<'a> Conversation<'a> {
             }
         }
         Ok(!self.output.is_empty())
+    }
+
+    fn pad_if_due(&mut self) {
+        let now = self.shared.runtime.now();
+        if now >= self.next_padding {
+            self.next_padding = now + PAD_EVERY;
+            // No request has the number 0, so nodes of every format ignore this.
+            self.put(&Message::Reply(0, Reply::Raft(Bytes::from_static(&PADDING))));
+        }
     }
 
     fn put(&mut self, message: &Message) {
@@ -222,12 +247,20 @@ impl<'a> Conversation<'a> {
                     peer.position = peer.position.max(position);
                 }
             }
+            Message::Clock(reading) if self.peer.purpose == Purpose::Control => {
+                let state = &mut *self.shared.lock();
+                state.clocks.note(self.peer.id, reading, state.now);
+            }
             Message::Request(id, request) if is_acceptor => {
                 if let Some(reply) = self.answer(id, request)? {
                     self.put(&Message::Reply(id, reply));
                 }
             }
-            Message::Heartbeat(_) | Message::Report(_) | Message::Position(_) | Message::Request(..) => {
+            Message::Heartbeat(_)
+            | Message::Report(_)
+            | Message::Position(_)
+            | Message::Clock(_)
+            | Message::Request(..) => {
                 return Err(Failure::Rejected(
                     "it has sent a message type that is not valid on this connection".into(),
                 ));
@@ -251,6 +284,7 @@ impl<'a> Conversation<'a> {
                 return;
             }
             (peer.process.heartbeat, peer.process.heard) = (heartbeat, Some(now));
+            peer.process.stalls_after_handshake = false;
             (peer.last_sign, peer.lost, peer.refused_run) = (now, false, RunId::NONE);
             if let Some(grant) = heartbeat.grant {
                 peer.process.held.add(grant);
@@ -276,6 +310,10 @@ impl<'a> Conversation<'a> {
             }
             (Request::Goodbye, _) => {
                 self.change_peer(|peer| (peer.process.said_goodbye, peer.process.heard) = (true, None));
+                return Ok(Some(Reply::Done));
+            }
+            (Request::HasNewerData, _) => {
+                shared.change(|state| newer_data::note(state, peer.id));
                 return Ok(Some(Reply::Done));
             }
             (Request::Group(request), _) => {

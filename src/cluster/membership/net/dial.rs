@@ -11,7 +11,7 @@ use super::conversation::{self, Conversation, MAX_REQUESTS, Outgoing};
 use super::handshake::{self, Hello, Purpose};
 use super::messages::{Reply, Request};
 use crate::state::{Shared, State};
-use crate::{NodeId, RunId, Stream};
+use crate::{NodeId, RunId, Stream, newer_data, rollback};
 
 pub const MIN_PAUSE: Duration = Duration::from_millis(5);
 pub const MAX_PAUSE: Duration = Duration::from_millis(500);
@@ -56,6 +56,10 @@ async fn keep_connected(shared: Arc<Shared>, node: NodeId, redial: Arc<Notify>) 
             Err(failure) => (failure, false),
         };
         let noted = shared.change(|state| {
+            // A node that has not joined is the only old copy, and cannot join.
+            if state.run.is_some() && failure.to_string() == rollback::old_copy(&shared.options.name) {
+                newer_data::note(state, node);
+            }
             let peer = state.peers.get_mut(&node)?;
             // A peer that still calls is alive, and is dialled at the wrong address.
             if matches!(failure, Failure::Gone(_)) && peer.process.calls == 0 {

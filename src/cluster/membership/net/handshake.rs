@@ -17,7 +17,7 @@ use super::{Failure, other_cluster, printable};
 use crate::log::roster::Contact;
 use crate::options::is_name;
 use crate::state::{Process, Shared, State};
-use crate::{DialError, MAX_NODES, NodeId, Secrets, Stream, format, rollback};
+use crate::{DialError, MAX_NODES, NodeId, Secrets, Stream, clocks, format, rollback};
 
 const MAGIC: &[u8; 8] = b"FAIRLEAD";
 /// The most bytes in a message of the handshake.
@@ -50,7 +50,7 @@ pub struct Hello {
     pub id: NodeId,
     pub process: u64,
     pub cluster: Option<u64>,
-    /// In seconds.
+    /// The sender's time, in seconds since 1970.
     pub wall_clock: u64,
     pub purpose: Purpose,
     /// The last index in the sender's log when its process started.
@@ -150,13 +150,14 @@ pub async fn receive(stream: &mut dyn Stream) -> Result<Bytes, Failure> {
 }
 
 async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) -> Result<Bytes, Failure> {
-    let (cluster, formats, log_end, position) = {
+    let (cluster, formats, log_end, position, time) = {
         let state = shared.lock();
         (
             state.charter.as_ref().map(|charter| charter.cluster),
             format::offered(shared, &state),
             state.own_log.end_at_startup,
             state.own_log.position_at_startup,
+            clocks::for_handshake(&state),
         )
     };
     let hello = Hello {
@@ -168,7 +169,7 @@ async fn send_hello(shared: &Shared, stream: &mut dyn Stream, purpose: Purpose) 
         id: shared.id,
         process: shared.process,
         cluster,
-        wall_clock: shared.runtime.wall_clock().as_secs(),
+        wall_clock: time.as_secs(),
         purpose,
     };
     let bytes = hello.encode();
@@ -344,12 +345,18 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
         Ok(format) => format,
         Err(reason) => return Verdict::Refused(reason),
     };
+    // A machine that was suspended learns only from the handshakes that it refuses how much time has passed.
+    if !state.sees(hello.id) && state.roster.members.contains_key(&hello.id) {
+        let reading = clocks::Reading { system: hello.wall_clock.saturating_mul(1000), lead: 0 };
+        state.clocks.note(hello.id, reading, state.now);
+    }
     let (apart, limit) =
-        (hello.wall_clock.abs_diff(shared.runtime.wall_clock().as_secs()), options.max_clock_difference);
+        (hello.wall_clock.abs_diff(clocks::for_handshake(state).as_secs()), options.max_clock_difference);
     if apart > limit.as_secs() {
         let minutes = apart.saturating_add(30) / 60;
         return Verdict::Refused(format!(
-            "the clocks of {name} and {own} are {minutes} minutes apart; expected at most {limit:?}"
+            "the clocks of {name} and {own} are {minutes} minutes apart; expected at most {limit:?}; correct the \
+             wrong clock, and restart its node"
         ));
     }
     format::note_offer(state, hello.id, hello.formats.1);

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::NodeId;
+use crate::clocks::Reading;
 use crate::founding::Charter;
 use crate::lease::Grant;
 use fairlead_consensus::codec;
@@ -18,6 +19,8 @@ pub enum Message {
     Report(Report),
     /// The durable position of the sender's engine journal. Sent before each heartbeat.
     Position(u64),
+    /// Sent before each heartbeat, from cluster format 17 on.
+    Clock(Reading),
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -51,6 +54,8 @@ pub enum Request {
     Goodbye,
     /// A request to a replica of a queue group, which is answered with `Reply::Raft`.
     Group(Bytes),
+    /// The sender stops, because a leader lacks entries that it has committed.
+    HasNewerData,
 }
 
 pub enum Reply {
@@ -74,10 +79,18 @@ codec!(enum Message {
     3 => Reply(id, reply),
     4 => Report(report),
     5 => Position(position),
+    6 => Clock(reading),
 });
 codec!(struct Report { durable, unheard });
 codec!(struct Heartbeat { sent, applied, cleared, known, grant, term, first_term, last_entry, leaderless });
-codec!(enum Request { 0 => Introduce(names), 1 => Raft(request), 2 => Propose(entry), 3 => Goodbye, 4 => Group(request) });
+codec!(enum Request {
+    0 => Introduce(names),
+    1 => Raft(request),
+    2 => Propose(entry),
+    3 => Goodbye,
+    4 => Group(request),
+    5 => HasNewerData,
+});
 codec!(enum Reply {
     0 => Failed,
     1 => Done,

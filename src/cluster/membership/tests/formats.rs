@@ -50,12 +50,24 @@ fn stored_bytes_never_change() {
         members: [(NodeId(1), member)].into(),
         forgotten: [NodeId(2)].into(),
         last_run: RunId(4),
-        raised: None,
+        ..Roster::default()
     };
     check(
         Snapshot::First { roster, application: "c".into() },
         format!("00 00000001 {ONE} {CONTACT} 00000003 01 {TWO} {ONE} 00000001 {TWO} 00000004 00000001 63"),
     );
+}
+
+#[test]
+fn the_additions_of_format_17_keep_their_bytes() {
+    check(Command::HasNewerData { node: NodeId(1), run: RunId(3) }, format!("08 {ONE} 00000003"));
+    let roster =
+        Roster { raised: Some(Raised::default()), newer_data: [NodeId(2)].into(), ..Roster::default() };
+    let snapshot = || Snapshot::new(roster.clone(), [].into(), "c".into());
+    check(snapshot(), format!("03 {} 00000001 {TWO} 00000001 63", "00000000".repeat(6)));
+    assert_eq!(snapshot().into_parts().0, roster);
+    check_sent(Message::Request(1, Request::HasNewerData), &format!("02 {ONE} 05"));
+    check_sent(Message::Clock(crate::clocks::Reading { system: 1, lead: 2 }), &format!("06 {ONE} {TWO}"));
 }
 
 /// For types that cannot be compared: what is read is written again.
@@ -152,7 +164,7 @@ fn raised_formats_and_attestations_keep_their_bytes() {
     check(Identity::OldCopy, "02".into());
     let raised = Some(Raised { format: 2, attested: [(NodeId(1), 2)].into() });
     check(
-        Snapshot::new(Roster { raised, ..Roster::default() }, "c".into()),
+        Snapshot::new(Roster { raised, ..Roster::default() }, [].into(), "c".into()),
         format!("01 00000000 00000000 00000000 00000002 00000001 {ONE} {TWO} 00000001 63"),
     );
     let report = Report { durable: 1, unheard: [NodeId(2)].into() };

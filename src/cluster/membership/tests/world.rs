@@ -33,6 +33,9 @@ pub struct Network {
     pub hanging: Mutex<BTreeSet<usize>>,
     /// Seconds that a node's wall clock is ahead.
     pub ahead: Mutex<BTreeMap<usize, u64>>,
+    /// Nodes that keep their connections, but cannot dial.
+    pub without_names: Mutex<BTreeSet<usize>>,
+    epoch: std::sync::OnceLock<Instant>,
 }
 
 impl Network {
@@ -76,6 +79,9 @@ impl Network {
     }
 
     pub async fn connect(self: Arc<Self>, from: usize, to: usize) -> Result<Box<dyn Stream>, DialError> {
+        if self.without_names.lock().contains(&from) {
+            return Err(DialError::Failed("the name does not resolve".into()));
+        }
         self.passable(from, to).await;
         self.passable(to, from).await;
         let ((near, left), (right, far)) = (duplex(50_001), duplex(50_001));
@@ -133,7 +139,8 @@ impl Runtime for Machine {
     }
 
     fn wall_clock(&self) -> Duration {
-        Duration::from_secs(self.network.ahead.lock().get(&self.at).copied().unwrap_or(0))
+        let ahead = self.network.ahead.lock().get(&self.at).copied().unwrap_or(0);
+        self.network.epoch.get_or_init(Instant::now).elapsed() + Duration::from_secs(ahead)
     }
 
     fn sleep_until(&self, deadline: Duration) -> Boxed<()> {

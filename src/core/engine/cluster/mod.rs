@@ -30,7 +30,7 @@ pub use group::placement::member_name;
 pub use link::addresses::NodeAddresses;
 pub use link::digests::COMPARED_SECTIONS;
 pub(crate) use map::adoption::Adoption;
-pub use map::layout::{Duty, Traits};
+pub use map::layout::{Duty, REPLICAS, Traits};
 pub use moving::requests::{MoveError, MovePhase, MoveReport};
 pub use node::CUT_OFF;
 pub(crate) use node::Parts;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// How long a client waits for the cluster before it is refused.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The default of [`NodeSettings::node_timeout`].
+pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Milliseconds between two looks at deadlines, leases and credit.
 pub(crate) const TICK: u64 = 100;
 /// The most body bytes of one message, or of one transaction's part, in a group. Replicas copy an entry
@@ -44,7 +46,7 @@ impl NodeSettings {
 }
 
 /// Which new queues are replicated in a cluster of three or more nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Replicate {
     /// For tests: all queues that are not exclusive, because third-party suites declare few durable queues.
     Shared,
@@ -58,7 +60,9 @@ pub enum Replicate {
 }
 
 impl Replicate {
-    pub(crate) fn applies_to(self, settings: &QueueSettings) -> bool {
+    /// Whether a queue with these settings should be replicated.
+    #[must_use]
+    pub fn applies_to(self, settings: &QueueSettings) -> bool {
         let size = if settings.kind == QueueKind::Stream {
             "x-initial-cluster-size"
         } else {

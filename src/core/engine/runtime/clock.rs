@@ -19,14 +19,15 @@ fn wall_clock() -> Time {
 }
 
 /// A clock that never goes backwards: the wall clock's time at the start, and the time since then. It follows
-/// forward steps of the wall clock, because monotonic time stands still while a machine is suspended.
+/// forward steps of the wall clock, because monotonic time stands still while a machine is suspended. In a cluster, it
+/// follows the cluster's time instead.
 #[derive(Debug)]
 pub struct Clock {
     started: Instant,
     epoch_nanos: u64,
     /// The sum of the steps that the clock has followed, in nanoseconds.
     stepped: AtomicU64,
-    /// The monotonic time of the next comparison with the wall clock.
+    /// The monotonic time of the next comparison with the wall clock. In a cluster, that never comes.
     compare_at: AtomicU64,
     /// The time of a simulated clock, in nanoseconds since the epoch.
     simulated: Option<Arc<AtomicU64>>,
@@ -116,14 +117,26 @@ impl Clock {
         {
             self.stepped.fetch_max(ahead, Ordering::Relaxed);
         }
-        self.compare_at.store(monotonic.after(STEP_PRECISION).0, Ordering::Relaxed);
+        self.compare_at.fetch_max(monotonic.after(STEP_PRECISION).0, Ordering::Relaxed);
+    }
+
+    /// Steps forward to the cluster's time, if that is known, and stops following the wall clock.
+    pub(crate) fn follow_cluster(&self, time: Option<Time>) {
+        self.compare_at.store(u64::MAX, Ordering::Relaxed);
+        if let Some(time) = time.filter(|_| !self.is_simulated()) {
+            self.follow(time);
+        }
+    }
+
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.simulated.is_some()
     }
 
     /// How far the wall clock is ahead of monotonic time, in nanoseconds. `None` for a simulated clock, and if this
     /// thread was preempted between the readings.
     fn wall_offset(&self) -> Option<i64> {
         let (before, wall) = (self.monotonic(), wall_clock());
-        let is_exact = self.simulated.is_none() && self.monotonic().since(before) < STEP_PRECISION;
+        let is_exact = !self.is_simulated() && self.monotonic().since(before) < STEP_PRECISION;
         is_exact.then(|| wall.0.wrapping_sub(before.0).cast_signed())
     }
 
@@ -183,7 +196,13 @@ impl ClockSteps {
         }
         let (seconds, broker_ahead_seconds) =
             (step.as_secs_f64().round(), clock.lead().as_secs_f64().round());
-        if offset > before {
+        if clock.compare_at.load(Ordering::Relaxed) == u64::MAX {
+            tracing::warn!(
+                seconds,
+                is_forward = offset > before,
+                "the system clock was set; the broker follows only a forward step on which a majority of the nodes agree"
+            );
+        } else if offset > before {
             tracing::warn!(
                 seconds,
                 "the system clock was set forward; expiry times and delays may end early"

@@ -4,6 +4,7 @@ use crate::command::{Command, CommandLog};
 use crate::ids::Sequence;
 use crate::queue::delivery_batch::BROWSED;
 use crate::queue::state::EVERYTHING;
+use crate::queue::state::Usage;
 use crate::queue::{Queue, QueueGone, Slot, Turn};
 use crate::settings::QueueSettings;
 
@@ -19,6 +20,7 @@ impl Queue {
         (self.pending, self.state.deleting) = Default::default();
         self.outbound.clear();
         self.state.resign();
+        self.state.usage = Usage::Known;
         self.discipline.wake_all(&mut self.state.contents);
         self.discipline.resign();
         self.extended.resign();

@@ -31,13 +31,6 @@ impl Model {
         self.connections.iter_mut().filter(|it| it.profile.node == node).for_each(Connection::spare);
     }
 
-    pub fn pause_consumers(&mut self, node: usize) {
-        for queue in 0..self.queues.len() {
-            let is_there = self.consumers(queue).any(|(it, _)| self.connections[it].profile.node == node);
-            self.queues[queue].had_paused_consumer |= is_there;
-        }
-    }
-
     /// Whether the broker has certainly stored the settlement of a delivery. It does not read from a blocked publisher.
     pub fn is_heard(&self, delivery: &Delivery) -> bool {
         let (connection, end) = (&self.connections[delivery.connection], delivery.settled_at + TOLERANCE);

@@ -46,8 +46,6 @@ pub struct Model {
     pub has_crashed: bool,
     /// Whether a node of the cluster has had a fault.
     pub has_failed_over: bool,
-    /// Whether the clock of a node has been wrong.
-    pub has_wrong_clock: bool,
     /// Whether a fault may have left a group without a leader for long.
     pub has_stopped_groups: bool,
     pub has_lost_delayed_exchange: bool,

@@ -81,8 +81,6 @@ pub struct QueueState {
     /// What the client of an MQTT session keeps between its connections.
     pub client_state: Rc<RefCell<SessionState>>,
     pub promise: Option<Promise>,
-    /// Whether a node of one of its consumers has stood still briefly.
-    pub had_paused_consumer: bool,
     /// Whether its arguments and its policy certainly name a dead-letter exchange.
     pub(super) routes: [bool; 2],
     /// Whether a second policy may apply instead of the first.
@@ -120,7 +118,6 @@ impl QueueState {
             acknowledged: Vec::new(),
             client_state: Rc::default(),
             promise: None,
-            had_paused_consumer: false,
             routes: [has_route, false],
             is_overruled: false,
             has_lost_exchange: false,

@@ -127,9 +127,7 @@ pub fn check(world: &mut World) -> Checked {
 /// Messages that are due after the plan are still waiting, whatever has happened to their queues.
 pub fn check_scheduled(world: &mut World) -> Checked {
     let end = world.now() + UPDATED_AFTER;
-    while world.model.messages.iter().any(|it| world.now() < it.sent_at + it.delay)
-        && !world.model.has_wrong_clock
-    {
+    while world.model.messages.iter().any(|it| world.now() < it.sent_at + it.delay) {
         let listed: Vec<Value> =
             world.get(world.healthy_node(), "/api/queues?columns=name,messages_delayed")?;
         let (model, now) = (&world.model, world.now());

@@ -63,12 +63,8 @@ pub fn check(world: &mut World) -> Checked {
             && before != after
         {
             if world.now() > end {
-                let cause = if world.model.has_wrong_clock { " after a wrong clock" } else { "" };
                 let changed = Vec::from_iter(before.symmetric_difference(&after));
-                record(
-                    format!("fate: a fault changes the definitions{cause}"),
-                    format_args!("node {node}: {changed:?}"),
-                );
+                record("fate: a fault changes the definitions", format_args!("node {node}: {changed:?}"));
                 return Ok(());
             }
             world.run_until(500, |_| false)?;

@@ -11,7 +11,6 @@ fn is_direct(model: &Model, queue: usize) -> bool {
     model.source(queue) == queue
         && state.retries == 0
         && !state.is_stream()
-        && !model.has_wrong_clock
         && !model.chain(queue).any(|it| model.queues[it].is_bridged || model.queues[it].is_changing)
 }
 

@@ -7,32 +7,20 @@ use crate::plan::{Publishing, Revocation, Role};
 use crate::report::{reach, record};
 use serde_json::Value;
 
-const EARLY_EXPIRY: &str = "fate: a message or its queue expires early by a wrong clock";
+const LOSS: &str = "fate: an accepted message or its queue is lost";
 
 /// Judges a delivery from a queue when it arrives.
 pub fn check_delivery(model: &Model, number: usize, queue: usize, now: u64) {
     let Message { sent_at, delay, .. } = model.messages[number];
     let detail = format_args!("message {number} of {sent_at} ms from queue {queue} at {now} ms");
     if now + TOLERANCE < sent_at + delay && !model.queues[model.source(queue)].is_stream() {
-        let cause = if model.has_wrong_clock { " by a wrong clock" } else { "" };
-        record(format!("fate: a delay ends early{cause}"), detail);
+        record("fate: a delay ends early", detail);
     }
     if model.prepared.contains(&number) {
         record("fate: a message is delivered before the commit of its branch", detail);
     }
     if model.queues[queue].paused_since.is_some_and(|first| number >= first) {
         record("fate: a paused queue delivers", detail);
-    }
-}
-
-fn describe_loss(model: &Model, queue: usize) -> &'static str {
-    let state = &model.queues[queue];
-    if model.has_wrong_clock && (state.has("x-message-ttl") || state.has("x-expires")) {
-        EARLY_EXPIRY
-    } else if state.had_paused_consumer && state.has("x-expires") {
-        "fate: a queue expires while its consumer's node pauses"
-    } else {
-        "fate: an accepted message or its queue is lost"
     }
 }
 
@@ -43,7 +31,7 @@ fn must_exist(state: &QueueState) -> bool {
 /// The broker cancels a consumer only if its queue has gone, or for a timeout.
 pub fn check_cancellation(model: &Model, queue: usize) {
     if model.queues[queue].keeps_consumers() {
-        record(describe_loss(model, queue), format_args!("a consumer of queue {queue} is cancelled"));
+        record(LOSS, format_args!("a consumer of queue {queue} is cancelled"));
     }
 }
 
@@ -51,7 +39,7 @@ pub fn check_cancellation(model: &Model, queue: usize) {
 pub fn check_queues(model: &Model, listed: &[Value]) {
     for (queue, state) in model.queues.iter().enumerate().filter(|(_, it)| it.is_declared && must_exist(it)) {
         if !listed.iter().any(|it| it["name"] == *state.queue.name) {
-            record(describe_loss(model, queue), format_args!("queue {queue} is not listed"));
+            record(LOSS, format_args!("queue {queue} is not listed"));
         }
     }
 }
@@ -62,8 +50,8 @@ pub fn check_return(model: &Model, number: usize) {
     let was_there = |state: &QueueState| {
         must_exist(state) && state.removals.iter().all(|it| it.deleted_at.is_none() || it.until < sent_at)
     };
-    if let Some(entry) = entries.find(|it| it.excuse.is_none() && was_there(&model.queues[it.queue])) {
-        record(describe_loss(model, entry.queue), format_args!("message {number} is returned"));
+    if entries.any(|it| it.excuse.is_none() && was_there(&model.queues[it.queue])) {
+        record(LOSS, format_args!("message {number} is returned"));
     }
 }
 
@@ -130,7 +118,6 @@ fn describe_forbidden_bridge(model: &Model) -> &'static str {
 fn describe_early_death(chain: &[Reasons<'_>], message: &Message) -> &'static str {
     match chain {
         [first, ..] if first.is_bridge_forbidden(message) => describe_forbidden_bridge(first.model),
-        [first, ..] if first.model.has_wrong_clock => EARLY_EXPIRY,
         [source, target, ..] if source.state.is_bridged && target.state.dead_letters_refusals() => {
             "fate: a full queue dead-letters each attempt of a bridge"
         }
@@ -184,7 +171,7 @@ fn explain(
     (number, message, entry): (usize, &Message, &Entry),
 ) -> Result<(usize, &'static str), &'static str> {
     let model = chain[0].model;
-    let mut loss = describe_loss(model, entry.queue);
+    let mut loss = LOSS;
     for (position, link) in chain.iter().enumerate() {
         let is_routed = link.state.routed_since.is_some_and(|first| number >= first);
         let death = link.death(message, entry, link.now);
@@ -197,16 +184,9 @@ fn explain(
         }
         loss = "fate: a dead letter is lost";
     }
-    let may_be_early = model.has_wrong_clock
-        && chain.iter().any(|it| it.state.has("x-message-ttl") || message.time_to_live.is_some());
     let is_full_or_down =
         chain[0].may_refuse_for_good() || (model.has_failed_over && !model.fails_over(entry.queue));
-    let is_late = model.has_wrong_clock && message.delay > 0;
-    Err(if is_late {
-        "fate: a delay does not end by a wrong clock"
-    } else if may_be_early {
-        EARLY_EXPIRY
-    } else if message.is_retained && message.delay > 0 && is_full_or_down {
+    Err(if message.is_retained && message.delay > 0 && is_full_or_down {
         "fate: a delayed retained message misses a queue that is full or down"
     } else if chain[0].is_bridge_forbidden(message) {
         describe_forbidden_bridge(model)

@@ -361,7 +361,7 @@ impl<'a> Reasons<'a> {
             (is_silent && is_mqtt && self.may_be_short, "QoS 0 during a shortage"),
             (is_silent && self.model.has_quota, "refused by a quota"),
             (is_silent && message.delay > 0 && state.has("x-max-delayed"), "limit on delays"),
-            (state.is_stream() && (self.may_be_displaced(number) || self.model.has_wrong_clock), "retention"),
+            (state.is_stream() && self.may_be_displaced(number), "retention"),
             (state.has("x-last-value-key") && twins().any(may_replace), "replaced"),
             (deduplicates && is_checked && twins().any(may_suppress), "duplicate id"),
         ]))

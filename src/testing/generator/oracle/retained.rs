@@ -113,9 +113,8 @@ pub fn check_wills(world: &mut World) -> Checked {
             && found != Some(will)
         {
             if world.now() > end {
-                let cause = if world.model.has_wrong_clock { " after a wrong clock" } else { "" };
                 record(
-                    format!("will: a client has gone, and its status is not its will{cause}"),
+                    "will: a client has gone, and its status is not its will",
                     format_args!("{found:?}, not {will}"),
                 );
                 break;

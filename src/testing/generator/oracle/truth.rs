@@ -71,6 +71,7 @@ pub fn check_under_faults(world: &mut World) -> Checked {
     if world.fault.is_some() && world.model.is_cluster {
         check_majority_serves(world)?;
         check_readiness(world)?;
+        check_node_is_named(world)?;
     }
     check_stops_are_explained(world)?;
     if world.is_simulated { check_hung_consumers(world) } else { Ok(()) }
@@ -85,7 +86,7 @@ pub fn check_redundancy(world: &mut World) -> Checked {
         return Ok(());
     }
     world.run_until(WARNED_AFTER, |_| false)?;
-    if findings(world)?.is_empty() {
+    if !has(&findings(world)?, "too_few_copies") {
         record(
             "truth: queues with too few replicas have no finding",
             "a node was forgotten, and not replaced",
@@ -118,10 +119,6 @@ fn is_served(world: &World, client: usize) -> bool {
         && own.all(is_fine)
 }
 
-fn describe_fault(world: &World) -> &'static str {
-    if matches!(world.fault, Some((_, Fault::WrongMtu))) { "a wrong MTU" } else { "a fault" }
-}
-
 /// With one of three nodes failing, a client of another node can publish to every queue that does not need that node.
 fn check_majority_serves(world: &mut World) -> Checked {
     let client = probe(world, world.healthy_node());
@@ -132,7 +129,7 @@ fn check_majority_serves(world: &mut World) -> Checked {
     let findings = findings(world)?;
     if !has(&findings, "memory_alarm") && !has(&findings, "disk_alarm") {
         let detail = format_args!("{:?}, {findings:?}", world.fault);
-        record(format!("progress: {} of one node stops the others", describe_fault(world)), detail);
+        record("progress: a fault of one node stops the others", detail);
     }
     Ok(())
 }
@@ -149,10 +146,27 @@ pub fn check_readiness(world: &mut World) -> Checked {
     {
         if world.now() > end {
             if !service::may_be_short(&world.model) {
-                let condition = format!("truth: a node is ready although {} stops it", describe_fault(world));
-                record(condition, format_args!("{:?}", world.fault));
+                record("truth: a node is ready although a fault stops it", format_args!("{:?}", world.fault));
             }
             break;
+        }
+    }
+    Ok(())
+}
+
+/// Every node names the one that has a wrong clock or a wrong MTU.
+fn check_node_is_named(world: &mut World) -> Checked {
+    let (faulty, codes) = match world.fault.filter(|_| world.is_simulated) {
+        Some((node, Fault::ClockAhead(_))) => (node, &["clock_differs"][..]),
+        Some((node, Fault::WrongMtu)) => (node, &["node_away", "no_majority"][..]),
+        _ => return Ok(()),
+    };
+    world.run_until(LASTING / 2, |_| false)?;
+    for node in 0..world.plan.nodes {
+        let findings = findings_of(world, node)?;
+        let is_named = |it: &Finding| it.object.name == format!("fairlead@n{faulty}");
+        if !findings.iter().any(|it| codes.contains(&&*it.code) && is_named(it)) {
+            record("truth: a node does not name the faulty one", format_args!("node {node}, {findings:?}"));
         }
     }
     Ok(())
@@ -200,9 +214,8 @@ fn check_stops_are_explained(world: &mut World) -> Checked {
         && !findings.iter().any(Finding::is_critical)
         && world.quiet_for() > LASTING / 2
     {
-        let cause = if let Some((_, Fault::WrongMtu)) = world.fault { " after a wrong MTU" } else { "" };
         let detail = format_args!("connection {:?}, {findings:?}", client.connection());
-        record(format!("truth: a lasting stop{cause} has no critical finding"), detail);
+        record("truth: a lasting stop has no critical finding", detail);
     }
     Ok(())
 }

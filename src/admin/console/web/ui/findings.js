@@ -12,6 +12,7 @@ import { commaList, meter, muted, status } from './parts.js';
 /** @type {Partial<Record<Api.Finding['code'], string>>} */
 const TITLES = {
   node_away: 'Node unavailable',
+  clock_differs: 'Wrong clock',
   mqtt_stalled: 'MQTT stalled',
   limit_refuses: 'Full, refusing',
   limit_drops: 'Full, dropping',

@@ -1,7 +1,7 @@
-//! Finds consumers that hold messages and settle none for longer than their queue's `message-age-warning`.
+//! Finds consumers that hold messages and settle none for a long time.
 //!
-//! A large prefetch moves the backlog into the consumers, and only a threshold tells that from scheduled tasks or a
-//! batch. The time is measured per consumer, so neither new deliveries nor the work of other consumers restart it.
+//! A large prefetch moves the backlog into the consumers, so that no message is ready. The time is measured per consumer,
+//! so neither new deliveries nor the work of other consumers restart it.
 
 use crate::AppState;
 use crate::cluster::clients::Scope;
@@ -10,13 +10,28 @@ use crate::findings::tracker::{Object, Symptom};
 use fairlead_engine::report::ConsumerReport;
 use std::collections::BTreeMap;
 
-/// A single delivery is a long job, behind which no message waits.
-pub(in crate::findings) const MIN_HELD: u64 = 2;
 /// The milliseconds between two checks, per consumer. A check lists all consumers, so this limits its share of a core.
 const PAUSE_PER_CONSUMER: u64 = 5;
+const ACTION: &str = "Check whether the consumer hangs or forgets to acknowledge. Closing its connection requeues the \
+    messages. If it holds scheduled tasks or batches, set message-age-warning above their time.";
 
-/// The thresholds of the queues whose consumers hold messages, in milliseconds.
-pub(in crate::findings) type Thresholds = BTreeMap<Object, u64>;
+/// How many messages a consumer must hold, and for how many milliseconds, to count as hung.
+#[derive(Clone, Copy)]
+pub(in crate::findings) struct Threshold {
+    pub(in crate::findings) held: u64,
+    time: u64,
+}
+
+impl Threshold {
+    /// `age` is the queue's `message-age-warning`. A single delivery is a long job, behind which no message waits. Unless
+    /// the owner has said how long jobs take, so are the deliveries of a worker with several threads.
+    pub(in crate::findings) fn new(age: Option<u64>) -> Threshold {
+        age.map_or(Threshold { held: 10, time: 3 * MINUTE * 1000 }, |time| Threshold { held: 2, time })
+    }
+}
+
+/// The thresholds of the queues whose consumers hold messages.
+pub(in crate::findings) type Thresholds = BTreeMap<Object, Threshold>;
 
 /// A consumer that holds messages.
 #[derive(Clone, Copy)]
@@ -62,7 +77,7 @@ impl Holders {
             let queue = Object::new("queue", &consumer.vhost, &consumer.queue);
             let Some(&threshold) = thresholds.get(&queue) else { continue };
             let held = consumer.settlements.map_or(0, |it| it.unacknowledged);
-            if held < MIN_HELD {
+            if held < threshold.held {
                 continue;
             }
             let key = (consumer.connection.clone(), consumer.channel, consumer.settings.tag.clone());
@@ -70,7 +85,7 @@ impl Holders {
             let since = earlier.get(&key).filter(|it| it.settled == settled).map_or(now, |it| it.since);
             let watch = Watch { held, settled, since };
             self.watches.insert(key, watch);
-            if now.saturating_sub(since) > threshold {
+            if now.saturating_sub(since) > threshold.time {
                 queues.entry(queue).or_default().push((watch, consumer));
             }
         }
@@ -114,7 +129,7 @@ fn symptom(
     ];
     let code =
         if overdue.len() as u64 == report.consumers { Code::ConsumersStalled } else { Code::ConsumerStuck };
-    let mut symptom = Symptom::new(code, queue.clone(), summary, &evidence);
+    let mut symptom = Symptom::new(code, queue.clone(), summary, &evidence).with_action(Some(ACTION));
     symptom.is_serious = seconds >= MINUTE;
     Some(symptom)
 }

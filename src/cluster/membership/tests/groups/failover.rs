@@ -20,6 +20,21 @@ async fn the_first_follower_replaces_a_killed_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replica_that_cannot_open_log_connections_is_not_elected() {
+    let (mut world, mut group) = three_replicas().await;
+    group.commit(&world, 5, "first").await;
+    world.network.without_names.lock().insert(1);
+    world.node(1).0.lock().peers.values_mut().for_each(|peer| peer.process.log_connection = None);
+    let problem = |world: &World| world.node(1).status().nodes[2].problem.clone();
+    world.until(500, |world| problem(world).is_some_and(|it| it.contains("the name does not resolve"))).await;
+    group.kill(&mut world, 0);
+    group.until(&world, 500, |group| group.leader() == Some(2)).await;
+    group.commit(&world, 5, "second").await;
+    world.network.without_names.lock().clear();
+    world.until(500, |world| problem(world).is_none()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_with_a_shorter_log_loses_to_the_next_one() {
     let (mut world, mut group) = three_replicas().await;
     group.stop(1);

@@ -23,7 +23,7 @@ fn positions_and_the_connections_of_groups_keep_their_bytes() {
     check(Command::AttestPosition { node: NodeId(1), position: 2 }, &format!("07 {ONE} {TWO}"));
     let roster = Roster { raised: Some(Raised { format: 3, ..Raised::default() }), ..Roster::default() };
     check(
-        Snapshot::new(roster, "c".into()).with_positions([(NodeId(1), 2)].into()),
+        Snapshot::new(roster, [(NodeId(1), 2)].into(), "c".into()),
         &format!("02 00000000 00000000 00000000 00000003 00000000 00000001 {ONE} {TWO} 00000001 63"),
     );
     check(Message::Position(2), &format!("05 {TWO}"));

@@ -60,7 +60,7 @@ pub(crate) struct Groups {
 pub(crate) struct Known {
     pub(crate) layout: Layout,
     pub(crate) groups: BTreeMap<GroupId, Arc<Group>>,
-    living: BTreeSet<RunId>,
+    pub(crate) living: BTreeSet<RunId>,
     last_run: RunId,
     /// Until when an operator's request to balance the leaders applies.
     pub(crate) rebalance_until: Time,

@@ -88,12 +88,13 @@ impl Placer<'_> {
         });
     }
 
-    /// This node's incarnation, and ids in groups for the copies of some of its queues.
+    /// This node's incarnation, and ids in groups for the copies of some of its queues. They are spread over the
+    /// nodes, because a conversion or a restore leaves all queues on one.
     pub(crate) fn ids_for_copies(&self, count: usize) -> Option<(RunId, Vec<QueueId>)> {
         let mut counts = self.groups.queue_counts(&self.nodes, &BTreeMap::new());
         let run = self.nodes.run.as_ref()?.0;
         let next_id = |_| {
-            let group = choose(&mut counts, self.nodes.own, true)?;
+            let group = choose(&mut counts, None, true)?;
             replicated_id(run, group, self.groups.declared_queues.fetch_add(1, Ordering::Relaxed))
         };
         Some((run, (0..count).map(next_id).collect::<Option<_>>()?))

@@ -8,7 +8,7 @@ use super::route::Route;
 use crate::cluster::link::peer::{Peer, cost_of_copies};
 use crate::cluster::link::responses::Responses;
 use crate::cluster::link::{Fate, LinkScope};
-use crate::cluster::settings::REQUEST_TIMEOUT;
+use crate::cluster::settings::{NODE_TIMEOUT, REQUEST_TIMEOUT};
 use crate::cluster::wire::calls::Call;
 use crate::cluster::wire::group::{Claims, ToLeader, ToSource};
 use crate::cluster::wire::step::Step;
@@ -25,9 +25,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-
-/// How long publishes wait for a leader unless the node's settings say otherwise.
-const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct Source {
     peer: Arc<Peer>,

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas of a group, and so the fewest members of a cluster that has groups.
-pub(crate) const REPLICAS: usize = 3;
+pub const REPLICAS: usize = 3;
 pub(crate) const GROUPS_PER_NODE: usize = 4;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -12,10 +12,12 @@ use crate::runtime::counters::Counter;
 use crate::store::group::RecoveredGroup;
 use fairlead_cluster_api::replication::{GroupId, Replication};
 use fairlead_cluster_api::{Agreed, AgreedLog, Application, Link, NodeId, RunId, Unreadable};
+use fairlead_kernel::Time;
 use fairlead_kernel::session::CloseReason;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 pub(super) struct Callbacks {
     pub(super) node: Node,
@@ -56,7 +58,7 @@ impl Callbacks {
             self.node.cluster.joined.send_replace(false);
             self.node.cluster.proposals.set_log(None);
             let reason =
-                CloseReason::Operator("this node was disconnected from its cluster for too long".to_owned());
+                CloseReason::NodeLost("this node was disconnected from its cluster for too long".to_owned());
             self.node.services.connections().close_open(&reason);
         }
     }
@@ -145,6 +147,15 @@ impl Application for Callbacks {
 
     fn durable_position(&self) -> u64 {
         self.node.services.store().map_or(0, |store| store.durable().0)
+    }
+
+    fn time(&self) -> Option<Duration> {
+        let clock = self.node.services.clock();
+        (!clock.is_simulated()).then(|| clock.now().since(Time(0)))
+    }
+
+    fn follow_time(&self, time: Option<Duration>) {
+        self.node.services.clock().follow_cluster(time.map(|time| Time(0).after(time)));
     }
 
     fn check_removal(&self, node: NodeId) -> Result<(), String> {

@@ -3,6 +3,7 @@
 use super::Parts;
 use super::application::Callbacks;
 use super::duties::{DutyError, MemberReport, change_layout, change_of_duty};
+use super::planning::situation;
 use super::replacement::replace_queues;
 use crate::cluster::backup::coordinator::{BackupError, back_up, cut_export};
 use crate::cluster::backup::participant::Participant;
@@ -11,11 +12,14 @@ use crate::cluster::context::Node;
 use crate::cluster::link::addresses::NodeAddresses;
 use crate::cluster::link::figures::copy_led_figures;
 use crate::cluster::link::mailbox::Mailbox;
+use crate::cluster::map::Map;
 use crate::cluster::map::layout::{Duty, LayoutChange};
+use crate::cluster::map::planner::spread_queues;
 use crate::cluster::moving::requests::{
     MoveError, MoveReport, check_moves_possible, move_reports, request_moves,
 };
 use crate::cluster::replication::report::{GroupReport, ReplicaHashes};
+use crate::cluster::settings::Replicate;
 use crate::cluster::wire::calls::{BackupProgress, Call};
 use crate::model::{AnnotationKey, Place};
 use crate::services::Services;
@@ -96,6 +100,12 @@ impl NodeHandle {
         head.names.iter().map(report).collect()
     }
 
+    /// Which queues this node's configuration replicates.
+    #[must_use]
+    pub fn replicate(&self) -> Replicate {
+        self.node.cluster.settings.replicate
+    }
+
     /// Whether an operator has taken this node out of service.
     #[must_use]
     pub fn is_drained(&self) -> bool {
@@ -110,11 +120,13 @@ impl NodeHandle {
         change_layout(&self.node, |map| change_of_duty(map, node, duty)).await
     }
 
-    /// Lets the preferred nodes take over their groups without the usual delay.
+    /// Chooses the leaders by the numbers of their groups' queues, and lets them take over without the usual delay.
     ///
     /// # Errors
     /// See [`DutyError`].
     pub async fn rebalance(&self) -> Result<(), DutyError> {
+        let spread = |map: &Map| Ok(spread_queues(map.layout(), &situation(&self.node.cluster, map)));
+        change_layout(&self.node, spread).await?;
         change_layout(&self.node, |_| Ok(LayoutChange::Rebalance)).await
     }
 

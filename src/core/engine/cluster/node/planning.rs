@@ -53,16 +53,21 @@ impl Planning {
         planning.is_due = false;
         drop(planning);
         let map = cluster.map.lock();
-        let situation = Situation {
-            members: map.head.names.keys().copied().collect(),
-            living: map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect(),
-            groups_per_node: if adds_groups(cluster) { cluster.settings.groups_per_node() } else { 0 },
-        };
+        let situation = situation(cluster, &map);
         if let Some(change) = changed_traits(cluster, &map).or_else(|| plan(&map.head.layout, &situation)) {
             cluster.proposals.propose(&Proposal::new(map.head.version, Change::Layout(change)), None);
             let mut planning = self.0.lock();
             (planning.is_due, planning.proposal) = (true, cluster.proposals.last());
         }
+    }
+}
+
+pub(super) fn situation(cluster: &Cluster, map: &Map) -> Situation {
+    Situation {
+        members: map.head.names.keys().copied().collect(),
+        living: map.head.living.keys().filter_map(|run| map.head.runs.get(run).copied()).collect(),
+        groups_per_node: if adds_groups(cluster) { cluster.settings.groups_per_node() } else { 0 },
+        queues: cluster.groups.known.load().groups.iter().map(|(id, it)| (*id, it.queue_count())).collect(),
     }
 }
 

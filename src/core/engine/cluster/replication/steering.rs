@@ -54,10 +54,8 @@ pub(super) struct Steering {
     view: GroupView,
     /// As the leader: the last index that each replica has, as of the last tick.
     matched: BTreeMap<ReplicaId, u64>,
-    /// As the leader: the replicas that lack applied entries, each with its last index, and since when it has that.
+    /// As the leader: the linked replicas that lack applied entries, each with the index that it needs next, and since when.
     behind: BTreeMap<ReplicaId, (u64, Time)>,
-    /// As the leader: the first applied entry that some replica lacks, and since when.
-    lacking: Option<(u64, Time)>,
     /// The replica does not begin to lead before this time.
     paused_until: Time,
     next_request: Time,
@@ -85,7 +83,6 @@ impl Steering {
             view: GroupView::default(),
             matched: BTreeMap::new(),
             behind: BTreeMap::new(),
-            lacking: None,
             paused_until: Time(0),
             next_request: Time(0),
             last_write: None,
@@ -195,13 +192,17 @@ impl Steering {
 
     /// The index before which every replica has all entries.
     pub(super) fn retain_from(&self) -> u64 {
-        self.view
-            .membership
-            .replicas
-            .iter()
-            .map(|replica| self.matched(*replica).map_or(0, |index| index + 1))
-            .min()
-            .unwrap_or(0)
+        self.view.membership.replicas.iter().map(|replica| self.next_index(*replica)).min().unwrap_or(0)
+    }
+
+    fn next_index(&self, replica: ReplicaId) -> u64 {
+        self.matched(replica).map_or(0, |index| index + 1)
+    }
+
+    /// For how long a replica has lacked entries without storing one.
+    fn stalled_for(&self, replica: ReplicaId, now: Time) -> Duration {
+        let stall = self.behind.get(&replica).filter(|(next, _)| *next == self.next_index(replica));
+        stall.map_or(Duration::ZERO, |(_, since)| now.since(*since))
     }
 
     pub(super) fn transfer(&mut self, scope: Scope<'_>, successor: ReplicaId) {
@@ -231,7 +232,7 @@ impl Steering {
             .retention
             .filter(|_| !self.retention.serves_snapshot(scope.now))
             .unwrap_or(allowed as usize);
-        let needed = state.retain_from.max(self.first_needed(scope, state));
+        let needed = state.retain_from.max(self.first_needed(scope));
         // The entries that all replicas have are known to followers only from the leader's next entry.
         if let (Some(raft), Some(through)) = (&self.raft, log.purge_point(needed, most)) {
             raft.purge(through);
@@ -240,13 +241,11 @@ impl Steering {
 
     /// Like [`Steering::retain_from`], but without a follower whose disk has no room for its next entry. The entries that
     /// would free its space may come after that one, so only a snapshot helps.
-    fn first_needed(&mut self, scope: Scope<'_>, state: &GroupState) -> u64 {
+    fn first_needed(&self, scope: Scope<'_>) -> u64 {
         let first = self.retain_from();
-        let is_lacked =
-            self.leads() && !self.lacks_a_node && state.applied.last.is_some_and(|last| first <= last.index);
-        self.lacking =
-            is_lacked.then(|| self.lacking.filter(|it| it.0 == first).unwrap_or((first, scope.now)));
-        let is_stuck = self.lacking.is_some_and(|(_, since)| scope.now.since(since) >= STUCK_FOR)
+        let mut last = self.behind.keys().filter(|it| self.next_index(**it) == first);
+        let is_stuck = last.any(|it| self.stalled_for(*it, scope.now) >= STUCK_FOR)
+            && !self.lacks_a_node
             && !self.retention.serves_snapshot(scope.now)
             && scope.node.services.runtime().pressure().node_alarms().iter().any(|alarm| alarm.disk);
         let others = self.matched.values().map(|index| index + 1).filter(|next| *next > first);
@@ -261,12 +260,15 @@ impl Steering {
         self.matched = self.raft().filter(|_| self.leads()).map(|raft| raft.matched()).unwrap_or_default();
     }
 
-    fn note_progress(&mut self, state: &GroupState, now: Time) {
-        let (earlier, applied) =
-            (std::mem::take(&mut self.behind), state.applied.last.map_or(0, |last| last.index));
-        for (replica, index) in self.matched.iter().filter(|(_, index)| **index < applied) {
-            let unchanged = earlier.get(replica).filter(|(before, _)| before == index);
-            self.behind.insert(*replica, unchanged.copied().unwrap_or((*index, now)));
+    fn note_progress(&mut self, state: &GroupState, linked: &BTreeSet<ReplicaId>, now: Time) {
+        let earlier = std::mem::take(&mut self.behind);
+        let Some(applied) = state.applied.last.filter(|_| self.leads()) else { return };
+        for replica in self.view.membership.replicas.intersection(linked) {
+            let next = self.next_index(*replica);
+            if next <= applied.index {
+                let unchanged = earlier.get(replica).filter(|(before, _)| *before == next);
+                self.behind.insert(*replica, unchanged.copied().unwrap_or((next, now)));
+            }
         }
     }
 
@@ -285,7 +287,7 @@ impl Steering {
         self.is_damaged |= plan.damaged.contains(&self.id);
         self.check_disk(scope);
         self.read_matched();
-        self.note_progress(state, scope.now);
+        self.note_progress(state, &linked, scope.now);
         self.trim(scope, log, state);
         if self.lacks_a_node || self.view.membership.replicas.iter().all(|it| self.is_caught_up(*it, state)) {
             self.retention.end_catching_up();
@@ -350,11 +352,7 @@ impl Steering {
             .filter(|it| *it != self.id && linked.contains(it) && reach(*it) >= own_reach)
             .map(|_| self.preferred_since.unwrap_or(scope.now));
 
-        // Without a leader, no replica could be replaced, so a damaged one leads if no intact one can.
-        let is_intact = |it: &ReplicaId| *it != self.id && !plan.damaged.contains(it);
-        let has_intact_voter =
-            self.view.membership.voters.iter().flatten().any(|it| is_intact(it) && plan.wanted.contains(it));
-        let cannot_serve = !is_reachable || (self.is_damaged && has_intact_voter);
+        let cannot_serve = !is_reachable || self.has_better_voter(plan, &ranks);
         let is_leaving = scope.context.is_leaving.load(Ordering::Acquire);
         let is_balance_due = preferred_is_fit
             && (scope.now < known.rebalance_until
@@ -384,9 +382,18 @@ impl Steering {
         }
     }
 
+    /// Whether this replica is damaged or its clock is ahead, and another voter has no such fault. Otherwise it leads
+    /// despite its fault, because no replica could be replaced without a leader.
+    fn has_better_voter(&self, plan: &GroupPlan, ranks: &BTreeMap<ReplicaId, Reverse<Isolation>>) -> bool {
+        let is_ahead = |replica: &ReplicaId| ranks.get(replica).map(|rank| rank.0.is_ahead);
+        let voters = self.view.membership.voters.iter().flatten();
+        let mut intact =
+            voters.filter(|it| **it != self.id && !plan.damaged.contains(it) && plan.wanted.contains(it));
+        intact.any(|it| self.is_damaged || (is_ahead(&self.id), is_ahead(it)) == (Some(true), Some(false)))
+    }
+
     fn keeps_up(&self, replica: ReplicaId, state: &GroupState, now: Time) -> bool {
-        self.is_caught_up(replica, state)
-            && self.behind.get(&replica).is_none_or(|(_, since)| now.since(*since) < STALLED_FOR)
+        self.is_caught_up(replica, state) && self.stalled_for(replica, now) < STALLED_FOR
     }
 
     pub(super) fn is_caught_up(&self, replica: ReplicaId, state: &GroupState) -> bool {

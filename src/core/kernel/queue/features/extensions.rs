@@ -13,6 +13,7 @@ use crate::message::{HeadReaders, HeaderValue, Message, MessageView};
 use crate::queue::consumers::Consumers;
 use crate::queue::entries::contents::EntryIndex;
 use crate::queue::features::thresholds::Fullness;
+use crate::queue::state::Usage;
 use crate::queue::{Contents, Queue, QueueGone, SharedWindows, Turn};
 use crate::selector::{COMPARISONS_MOST, MessageProperties, Selector};
 use crate::settings::QueueSettings;
@@ -182,6 +183,10 @@ impl Queue {
         if self.consumers.len() > 0 || !self.settings.auto_delete {
             return;
         }
+        if self.awaits_consumers() {
+            self.state.usage = Usage::Abandoned;
+            return;
+        }
         if self.spares_messages() {
             let is_empty = self.state.contents.is_empty() && self.delayed().messages == 0;
             self.extended.0.iter_mut().for_each(|extended| extended.delete_when_empty = true);
@@ -195,6 +200,33 @@ impl Queue {
             }
             _ => turn.effects.delete_me = true,
         }
+    }
+
+    /// Whether the queue may have consumers that it does not know yet. It then counts as used.
+    #[must_use]
+    pub fn awaits_consumers(&self) -> bool {
+        self.state.usage != Usage::Known
+    }
+
+    /// See [`Queue::awaits_consumers`].
+    pub fn await_consumers(&mut self) {
+        self.state.usage = Usage::Unknown;
+    }
+
+    /// Ends [`Queue::await_consumers`], and makes the decisions that have waited for it.
+    ///
+    /// # Errors
+    /// [`QueueGone`] if the queue is deleted.
+    pub fn know_consumers<L: CommandLog, W: SharedWindows>(
+        &mut self,
+        turn: &mut Turn<'_, L, W>,
+    ) -> Result<(), QueueGone> {
+        let usage = std::mem::replace(&mut self.state.usage, Usage::Known);
+        self.touch(turn.now)?;
+        if usage == Usage::Abandoned {
+            self.delete_if_unused(turn);
+        }
+        self.tick(turn)
     }
 
     /// Whether an auto-delete queue is deleted only when it is empty.
@@ -234,7 +266,7 @@ impl Queue {
 
     /// When the auto-delete delay of an unused queue ends; `Time(0)` is never.
     pub(crate) fn delete_time(&self) -> Time {
-        let extended = self.extended.0.as_ref().filter(|_| !self.state.emptying);
+        let extended = self.extended.0.as_ref().filter(|_| !self.state.emptying && !self.awaits_consumers());
         extended.map_or(Time(0), |extended| extended.delete_at)
     }
 

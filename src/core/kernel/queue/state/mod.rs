@@ -66,9 +66,19 @@ pub struct State {
     pub(crate) emptying: bool,
     /// The queue proposes nothing by itself, and does not know yet which entries its consumers hold.
     pub(crate) frozen: bool,
+    pub(crate) usage: Usage,
     /// Whether the outbound list has used up its memory.
     pub(crate) has_too_many_letters: bool,
     pub(crate) delay_admission: DelayAdmission,
+}
+
+/// Whether a queue knows all its consumers. A new leader does not, until every node has answered or is down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Usage {
+    Known,
+    Unknown,
+    /// It is unknown, and the last known consumer of an auto-delete queue has left.
+    Abandoned,
 }
 
 impl State {
@@ -88,6 +98,7 @@ impl State {
             deleting: false,
             emptying: false,
             frozen: false,
+            usage: Usage::Known,
             has_too_many_letters: false,
             delay_admission: DelayAdmission::All,
         }

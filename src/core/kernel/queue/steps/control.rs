@@ -228,7 +228,7 @@ impl Queue {
         turn: &mut Turn<'_, L, W>,
     ) -> Result<u64, QueueError> {
         self.check_usable()?;
-        if if_unused && self.consumers.len() > 0 {
+        if if_unused && self.is_used() {
             return Err(Refusal::InUse(Resource::Queue, self.settings.name.to_string()).into());
         }
         let messages = self.state.contents.ready.messages + (self.state.proposed.0 - self.state.next.0);

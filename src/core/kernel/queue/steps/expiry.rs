@@ -83,11 +83,15 @@ impl Queue {
         Ok(())
     }
 
+    pub(crate) fn is_used(&self) -> bool {
+        self.consumers.len() > 0 || self.awaits_consumers()
+    }
+
     /// When the queue expires because nobody uses it.
     pub(crate) fn idle_end(&self) -> Option<Time> {
         let expires = self.state.limits.expires?;
         // The deletion would drop the dead letters that a target has refused.
-        (self.consumers.len() == 0 && !self.state.emptying && self.outbound.len() == 0)
+        (!self.is_used() && !self.state.emptying && self.outbound.len() == 0)
             .then(|| self.last_used.after_milliseconds(expires))
     }
 

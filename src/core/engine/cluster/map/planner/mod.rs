@@ -21,18 +21,15 @@ pub(crate) struct Situation {
     pub(crate) living: BTreeSet<NodeId>,
     /// Groups are added until there are this many per staying member.
     pub(crate) groups_per_node: usize,
+    /// The number of queues in each group.
+    pub(crate) queues: BTreeMap<GroupId, usize>,
 }
 
 /// The next changes of the layout, if any are due.
 pub(crate) fn plan(layout: &Layout, situation: &Situation) -> Option<LayoutChange> {
-    let staying: BTreeSet<_> =
-        situation.members.iter().copied().filter(|node| !layout.is_leaving(*node)).collect();
-    let count = if staying.len() >= REPLICAS {
-        (situation.groups_per_node * staying.len()).min(MAX_GROUPS)
-    } else {
-        0
-    };
-    let mut planner = Planner { layout: layout.clone(), staying, living: &situation.living };
+    let mut planner = Planner::new(layout, situation);
+    let staying = planner.staying.len();
+    let count = if staying >= REPLICAS { (situation.groups_per_node * staying).min(MAX_GROUPS) } else { 0 };
     for group in (0..count.max(layout.groups.len())).map(|number| GroupId(number as u8)) {
         let plan = match planner.layout.groups.remove(&group).filter(|plan| !plan.nodes.is_empty()) {
             Some(plan) => planner.repair(plan),
@@ -44,9 +41,19 @@ pub(crate) fn plan(layout: &Layout, situation: &Situation) -> Option<LayoutChang
         planner.balance_replicas();
     }
     planner.balance_leaders();
-    let mut changed = Vec::from_iter(planner.layout.groups);
-    changed.retain(|(group, plan)| layout.groups.get(group) != Some(plan));
+    let changed = planner.changes_since(layout);
     (!changed.is_empty()).then_some(LayoutChange::Plan(changed))
+}
+
+/// The change after which the nodes lead equal numbers of queues, as far as the groups allow. Only an operator asks for
+/// it, because queues come and go all the time, and each handover pauses a group.
+pub(crate) fn spread_queues(layout: &Layout, situation: &Situation) -> LayoutChange {
+    let mut planner = Planner::new(layout, situation);
+    while let Some((group, node)) = planner.best_handover() {
+        planner.layout.groups.entry(group).or_default().preferred = node;
+    }
+    planner.balance_leaders();
+    LayoutChange::Plan(planner.changes_since(layout))
 }
 
 struct Planner<'a> {
@@ -54,9 +61,42 @@ struct Planner<'a> {
     /// The members that are not leaving.
     staying: BTreeSet<NodeId>,
     living: &'a BTreeSet<NodeId>,
+    queues: &'a BTreeMap<GroupId, usize>,
 }
 
 impl Planner<'_> {
+    fn new<'a>(layout: &Layout, situation: &'a Situation) -> Planner<'a> {
+        let staying = situation.members.iter().copied().filter(|node| !layout.is_leaving(*node)).collect();
+        Planner { layout: layout.clone(), staying, living: &situation.living, queues: &situation.queues }
+    }
+
+    fn changes_since(self, layout: &Layout) -> Vec<(GroupId, GroupPlan)> {
+        self.layout.groups.into_iter().filter(|(id, plan)| layout.groups.get(id) != Some(plan)).collect()
+    }
+
+    fn queues_of(&self, group: GroupId) -> isize {
+        self.queues.get(&group).map_or(0, |count| count.cast_signed())
+    }
+
+    /// How much more evenly the queues are led if a group changes its leader: half of what the sum of the squares of the
+    /// nodes' numbers falls by. No handover has a negative gain, so the planner comes to an end.
+    fn gain(&self, group: GroupId, from: NodeId, to: NodeId) -> isize {
+        let led = |node| {
+            let groups = self.layout.groups.iter().filter(|(_, plan)| plan.preferred == node);
+            groups.map(|(id, _)| self.queues_of(*id)).sum::<isize>()
+        };
+        self.queues_of(group) * (led(from) - led(to) - self.queues_of(group))
+    }
+
+    fn best_handover(&self) -> Option<(GroupId, NodeId)> {
+        let settled = self.layout.groups.iter().filter(|(_, plan)| plan.is_settled());
+        let handovers = settled.flat_map(|(group, plan)| {
+            let able = plan.wanted_nodes().filter(|it| self.layout.may_lead(*it) && self.living.contains(it));
+            able.map(|node| (self.gain(*group, plan.preferred, node), *group, node))
+        });
+        handovers.max().filter(|(gain, ..)| *gain > 0).map(|(_, group, node)| (group, node))
+    }
+
     fn leaderships(&self, node: NodeId) -> usize {
         self.layout.groups.values().filter(|plan| plan.preferred == node).count()
     }
@@ -190,7 +230,9 @@ impl Planner<'_> {
                 continue;
             };
             let best = self.best_leader(plan.wanted_nodes());
-            if self.leaderships(best) + 1 < self.leaderships(plan.preferred) {
+            if self.leaderships(best) + 1 < self.leaderships(plan.preferred)
+                && self.gain(group, plan.preferred, best) >= 0
+            {
                 self.layout.groups.entry(group).or_default().preferred = best;
             }
         }

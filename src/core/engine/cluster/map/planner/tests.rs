@@ -10,14 +10,21 @@ fn nodes(numbers: &[u64]) -> BTreeSet<NodeId> {
 
 /// Lets the planner and the leaders work until nothing changes.
 fn settle(layout: &mut Layout, members: &[u64], living: &[u64]) {
+    settle_with(layout, members, living, &BTreeMap::new());
+}
+
+fn situation(members: &[u64], living: &[u64], queues: &BTreeMap<GroupId, usize>) -> Situation {
+    let (members, living) = (nodes(members), nodes(living));
+    Situation { members, living, groups_per_node: GROUPS_PER_NODE, queues: queues.clone() }
+}
+
+fn settle_with(layout: &mut Layout, members: &[u64], living: &[u64], queues: &BTreeMap<GroupId, usize>) {
     layout.keep_members(|node| members.contains(&node.0));
     for _ in 0..1000 {
         for (group, planned) in layout.groups.clone() {
             layout.apply(&LayoutChange::Settled(group, planned.wanted));
         }
-        let situation =
-            Situation { members: nodes(members), living: nodes(living), groups_per_node: GROUPS_PER_NODE };
-        let Some(change) = plan(layout, &situation) else { return };
+        let Some(change) = plan(layout, &situation(members, living, queues)) else { return };
         layout.apply(&change);
     }
     panic!("the planner does not come to an end");
@@ -38,6 +45,28 @@ fn groups_need_three_members_and_are_spread_evenly() {
     assert!(layout.is_empty());
     settle(&mut layout, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
     assert_eq!((1..=5).map(|node| count(&layout, node)).collect::<Vec<_>>(), [(12, 4); 5]);
+}
+
+#[test]
+fn a_rebalance_spreads_the_queues_and_the_planner_keeps_that() {
+    let mut three = Layout::default();
+    settle(&mut three, &[1, 2, 3], &[1, 2, 3]);
+    let of_one_node =
+        three.groups.iter().filter(|(_, plan)| plan.preferred == NodeId(1)).map(|it| (*it.0, 6));
+    let of_all_nodes = three.groups.keys().map(|group| (*group, 10));
+    for (members, queues, most) in
+        [(&[1, 2, 3][..], of_one_node.collect(), 12), (&[1, 2, 3, 4, 5], of_all_nodes.collect(), 30)]
+    {
+        let mut layout = three.clone();
+        settle_with(&mut layout, members, members, &queues);
+        layout.apply(&spread_queues(&layout, &situation(members, members, &queues)));
+        settle_with(&mut layout, members, members, &queues);
+        let led = |node: &u64| -> usize {
+            queues.iter().filter(|it| layout.groups[it.0].preferred == NodeId(*node)).map(|it| it.1).sum()
+        };
+        assert_eq!(members.iter().map(led).max(), Some(most));
+        assert!(members.iter().all(|node| count(&layout, *node).1 == 4), "{layout:?}");
+    }
 }
 
 #[test]
@@ -91,7 +120,7 @@ fn the_move_of_a_replica_is_cancelled_if_its_new_node_stops_and_leaves() {
     settle(&mut layout, &[1, 2, 3], &[1, 2, 3]);
     let step = |layout: &mut Layout, living: &[u64]| {
         let (members, living) = (nodes(&[1, 2, 3, 4]), nodes(living));
-        let situation = Situation { members, living, groups_per_node: 0 };
+        let situation = Situation { members, living, groups_per_node: 0, queues: BTreeMap::new() };
         plan(layout, &situation).inspect(|change| layout.apply(change));
         layout.groups.values().flat_map(GroupPlan::wanted_nodes).filter(|node| node.0 == 4).count()
     };

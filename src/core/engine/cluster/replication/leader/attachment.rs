@@ -119,6 +119,10 @@ impl Attachment {
         if let Stage::Claimed(claims) = &self.stage { Some(claims) } else { None }
     }
 
+    pub(super) fn is_silent(&self) -> bool {
+        matches!(self.stage, Stage::Announced)
+    }
+
     /// Accepts the deliveries in the source's claims.
     pub(super) fn continue_attachment(&mut self, attachment: Conversation) {
         self.continues = Some(attachment);

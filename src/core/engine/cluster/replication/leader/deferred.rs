@@ -2,7 +2,7 @@
 //!
 //! A request that looks at a queue waits until the commands before it are applied, so that it sees its
 //! connection's earlier publishes. A request for a deleted queue, and the reply to a deletion, wait until the
-//! queue has left the cluster metadata.
+//! queue has left the cluster metadata. A request that needs an unused queue waits until the queue knows its consumers.
 
 use crate::cluster::context::Node;
 use crate::cluster::replication::member::Scope;
@@ -36,6 +36,7 @@ struct Deletion {
     answer: Answer,
     /// The index in the metadata's log at which the queue was gone.
     removed_at: Option<u64>,
+    until: Time,
 }
 
 impl DeferredRequests {
@@ -80,11 +81,16 @@ fn named_queue(scope: Scope<'_>, guest: &mut Guest, request: &Request) -> Option
     (group_of(id) == Some(scope.group.id())).then_some(id)
 }
 
+fn needs_unused_queue(request: &Request) -> bool {
+    matches!(request, Request::DeleteQueue { if_unused: true, .. })
+        || matches!(request, Request::Subscribe { settings, .. } if settings.exclusive)
+}
+
 impl Deferred {
     /// Returns what still has to wait.
     fn run(self, scope: Scope<'_>, serving: &mut Serving, applied: u64, until: Time) -> Option<Deferred> {
         let record = match self {
-            Deferred::Deletion(deletion) => return deletion.run(scope, serving, until),
+            Deferred::Deletion(deletion) => return deletion.run(scope, serving),
             Deferred::Request(_, mark) if applied < mark => return Some(self),
             Deferred::Request(record, _) => record,
         };
@@ -93,8 +99,13 @@ impl Deferred {
             && let Some(guest) = serving.guest(*connection)
             && let Some(queue) = named_queue(scope, guest, request)
         {
-            let is_usable = services.queues().led().get(queue).is_some()
-                && !services.queues().emptying_queues().contains(queue);
+            let cell = services.queues().led().get(queue);
+            let is_usable = cell.is_some() && !services.queues().emptying_queues().contains(queue);
+            if needs_unused_queue(request)
+                && cell.is_some_and(|cell| cell.with_log(|queue, _| queue.awaits_consumers()))
+            {
+                return Some(Deferred::Request(record, 0));
+            }
             let is_deletion = matches!(request, Request::DeleteQueue { .. });
             if !is_usable && scope.now < until {
                 return Some(Deferred::Request(record, 0));
@@ -105,8 +116,8 @@ impl Deferred {
             }
             if is_deletion {
                 let answer = guest.connection().answer(*session, request.clone(), scope.now);
-                return Deletion { client: (*connection, *session), queue, answer, removed_at: None }
-                    .run(scope, serving, until);
+                let (client, until) = ((*connection, *session), scope.now.after(REQUEST_TIMEOUT));
+                return Deletion { client, queue, answer, removed_at: None, until }.run(scope, serving);
             }
         }
         // A record without messages cannot be unreadable.
@@ -116,14 +127,14 @@ impl Deferred {
 }
 
 impl Deletion {
-    fn run(mut self, scope: Scope<'_>, serving: &mut Serving, until: Time) -> Option<Deferred> {
+    fn run(mut self, scope: Scope<'_>, serving: &mut Serving) -> Option<Deferred> {
         let proposals = &scope.node.cluster.proposals;
         if self.removed_at.is_none() && !scope.group.declared().queues.contains_key(&self.queue) {
             self.removed_at = Some(proposals.index());
         }
         scope.member.await_metadata();
         let is_done = self.answer.is_err() || self.removed_at.is_some_and(|index| proposals.is_known(index));
-        if !is_done && scope.now < until {
+        if !is_done && scope.now < self.until {
             return Some(Deferred::Deletion(self));
         }
         let answer = if is_done { self.answer } else { Err(Unavailable::Majority.into()) };

@@ -3,7 +3,7 @@
 //! A new leader announces itself to all sources and collects their claims. It then flags the messages that
 //! may have been delivered but are unclaimed, restores the claims, and serves. Its responses to a source wait
 //! until the commands that they depend on are committed, so a client never sees a change that could be
-//! rolled back.
+//! rolled back. A source that is silent may still have consumers, so no queue counts as unused until it answers or is down.
 //!
 //! - `attachment`: the conversation with one source
 //! - `deferred`: requests that wait for earlier commands or for the cluster metadata
@@ -25,6 +25,7 @@ use super::member::Scope;
 use super::replica::Cells;
 use crate::cluster::group::route::Route;
 use crate::cluster::map::layout::GroupPlan;
+use crate::cluster::settings::{NODE_TIMEOUT, REQUEST_TIMEOUT};
 use crate::cluster::wire::group::ToLeader;
 use crate::queue::QueueCell;
 use crate::store::group::{Conversation, GroupState, Header, Item, OpenEntry};
@@ -67,6 +68,8 @@ pub(super) struct Leadership {
     conversations: u64,
     /// Incarnations that get no further conversation, because they have left or ended.
     gone: BTreeSet<RunId>,
+    /// While a node has not sent its claims: the time by which the cluster has declared it down.
+    awaits_claims_until: Option<Time>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +103,7 @@ impl Leadership {
             attachments: BTreeMap::new(),
             conversations: 0,
             gone: BTreeSet::new(),
+            awaits_claims_until: None,
         }
     }
 
@@ -257,6 +261,10 @@ impl Leadership {
             if self.attachments.values().any(|it| it.claims().is_some()) {
                 restore::restore_late(scope, &self.queues, &mut self.attachments);
             }
+            if self.awaits_claims_until.is_some_and(|until| until <= scope.now || !self.lacks_claims(scope)) {
+                self.awaits_claims_until = None;
+                self.queues.know_consumers(scope);
+            }
             self.attachments.values_mut().for_each(|it| it.run_deferred(scope, applied));
         }
         self.attachments.values_mut().for_each(|it| it.collect_output(scope, &mut self.queues));
@@ -270,7 +278,20 @@ impl Leadership {
         })
     }
 
+    /// Whether a running node has not said which consumers it has. The log cannot tell, because an earlier leader may have
+    /// given up on its deliveries.
+    fn lacks_claims(&self, scope: Scope<'_>) -> bool {
+        let known = scope.node.cluster.groups.known.load();
+        known.living.iter().any(|run| self.attachments.get(run).is_none_or(Attachment::is_silent))
+    }
+
     fn restore(&mut self, scope: Scope<'_>, state: &GroupState) {
+        if self.lacks_claims(scope) {
+            // The leader of the cluster metadata may have needed an election before it began to count.
+            let timeout = scope.node.cluster.settings.node_timeout.unwrap_or(NODE_TIMEOUT);
+            self.awaits_claims_until = Some(scope.now.after(timeout + REQUEST_TIMEOUT / 2));
+            self.queues.await_consumers();
+        }
         let mut is_exact = true;
         for (run, attached) in state.sources.iter().filter_map(|(run, source)| Some((*run, source.attached?)))
         {

@@ -113,6 +113,18 @@ impl LedQueues {
         scope.group.request_tick();
     }
 
+    pub(super) fn await_consumers(&self) {
+        self.cells.values().for_each(|cell| cell.with_log(|queue, _| queue.await_consumers()));
+    }
+
+    pub(super) fn know_consumers(&self, scope: Scope<'_>) {
+        for cell in self.cells.values().filter(|cell| cell.with_log(|queue, _| queue.awaits_consumers())) {
+            // A deleted queue has nothing to do.
+            let _ =
+                scope.node.services.queues().step(cell, scope.now, |q| q.queue.know_consumers(&mut q.turn));
+        }
+    }
+
     pub(super) fn pause(&mut self) {
         self.is_paused = true;
         self.cells.values().for_each(|cell| cell.with_log(|queue, _| queue.set_frozen(true)));
