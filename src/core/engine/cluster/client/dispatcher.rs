@@ -156,6 +156,13 @@ impl Dispatcher for Client {
 
     fn poll_room(&self, connection: ConnectionId, obeys_alarms: bool, context: &mut Context<'_>) -> Poll<()> {
         let mut used = self.publishing.used.lock();
+        // During an alarm, the commits may wait for settlements that this connection has yet to send.
+        if self.publishing.copies.lock().poll_room(context).is_pending() && !used.is_empty() {
+            used.values().for_each(|peer| peer.wake_at_change(connection, context.waker()));
+            if used.values().all(|peer| peer.alarm().is_none()) {
+                return Poll::Pending;
+            }
+        }
         used.retain(|_, peer| !peer.has_room(connection, true, context.waker()));
         used.values().for_each(|peer| peer.report_alarm_to(connection, self.handle.outbox()));
         // An adapter with absolute credit stops its publishers itself during an alarm, and goes on reading settlements.

@@ -16,6 +16,7 @@
 //! - `stale_deliveries`: ignores the settlements of deliveries from a lost link
 //! - `moved_queues`: requests and consumers whose queue moves into a group
 //! - `publish`: publishes to queues on other nodes
+//! - `copy_window`: slows down a connection whose publishes go to many queues
 //! - `lost_publishes`: reports those without confirms that do not arrive
 //! - `transactions`: decides where a transaction ends
 //! - `coordinated`: transactions in a group or over several places
@@ -24,6 +25,7 @@ mod absent_owner;
 mod changes;
 pub(super) mod context;
 mod coordinated;
+mod copy_window;
 mod dispatcher;
 pub(super) mod forwarded;
 mod lost_publishes;

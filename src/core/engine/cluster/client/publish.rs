@@ -4,13 +4,14 @@
 //! disk.
 
 use super::context::ClientContext;
+use super::copy_window::CopyWindow;
 use super::lost_publishes::{report_lost_publishes, stored_elsewhere, watch_silent_publishes};
 use crate::cluster::context::Node;
 use crate::cluster::link::Fate;
 use crate::cluster::link::confirm::{Confirm, Publisher};
 use crate::cluster::link::handle::ClientHandle;
 use crate::cluster::link::nodes::{Nodes, owner_of};
-use crate::cluster::link::peer::{Peer, Unconfirmed};
+use crate::cluster::link::peer::{Peer, Unconfirmed, further_copies};
 use crate::cluster::moving::detours::HeldPublish;
 use crate::cluster::settings::MAX_ENTRY_BODIES;
 use crate::cluster::wire::Record;
@@ -101,6 +102,7 @@ pub(super) struct Publishing {
     handle: Arc<ClientHandle>,
     /// The peers that the connection has published to since they last had room.
     pub(super) used: Mutex<BTreeMap<Place, Arc<Peer>>>,
+    pub(super) copies: Mutex<CopyWindow>,
     /// The places that the connection has published to since its last `Request::AwaitPublishes`.
     pub(super) unawaited: Mutex<BTreeSet<Place>>,
     /// Whether the sequencer may not have routed all publishes of the connection yet.
@@ -114,6 +116,7 @@ impl Publishing {
             context,
             handle,
             used: Mutex::default(),
+            copies: Mutex::default(),
             unawaited: Mutex::default(),
             has_relayed: AtomicBool::new(false),
         }
@@ -338,6 +341,9 @@ impl Publishing {
         let unsent = if let Some(peer) = peer {
             self.used.lock().insert(node, Arc::clone(peer));
             self.unawaited.lock().insert(node);
+            if let (Place::Group(_), copies @ 1..) = (node, further_copies(&record)) {
+                self.copies.lock().add(peer, copies);
+            }
             peer.publish(publishes, record, batch.loss_ends_session() && services.runtime().has_format_17())
         } else {
             let refuse = |(publish, waiting): (Publish<'_>, Option<Unconfirmed>)| {

@@ -38,12 +38,17 @@ const UNSENT: usize = 16 << 20;
 /// A peer returns no less credit than this.
 pub(crate) const CREDIT_BATCH: u64 = LEAST_CREDIT / 2;
 
-/// The credit that a group takes for publishes to several of its queues, because its entry has a record for each queue.
-pub(crate) fn cost_of_copies(record: &Record) -> u64 {
+/// The queue entries that a record's publishes become, beyond one for each.
+pub(crate) fn further_copies(record: &Record) -> u64 {
     let Record::Publish(targets) = record else { return 0 };
     let ranges = || targets.iter().flat_map(|(_, ranges)| ranges);
     let publishes = ranges().map(|range| u64::from(range.end)).max().unwrap_or(0);
-    ranges().map(|range| range.len() as u64).sum::<u64>().saturating_sub(publishes) * COPY_OVERHEAD
+    ranges().map(|range| range.len() as u64).sum::<u64>().saturating_sub(publishes)
+}
+
+/// The credit that a group takes for publishes to several of its queues, because its entry has a record for each queue.
+pub(crate) fn cost_of_copies(record: &Record) -> u64 {
+    further_copies(record) * COPY_OVERHEAD
 }
 
 /// What waits for the confirm of one message.
@@ -304,6 +309,11 @@ impl Peer {
             room
         })
         .unwrap_or(true)
+    }
+
+    /// Wakes a connection when the credit or the alarm changes.
+    pub(crate) fn wake_at_change(&self, connection: ConnectionId, waker: &Waker) {
+        self.with(|state| state.paused.add(connection, waker));
     }
 
     /// Removes the publishes with these record numbers from those that await their confirms.
