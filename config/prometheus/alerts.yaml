@@ -227,7 +227,7 @@ groups:
           runbook: docs/operating/alerts.md#fairleadqueuesdown
       - alert: FairleadClusterNodeAway
         expr: >-
-          max without (code) (fairlead:finding{code="node_away"})
+          max without (code) (fairlead:finding{code=~"node_away|link_cut"})
           unless on (job, namespace, app_kubernetes_io_instance, broker) (
             fairlead:reported_outage or ALERTS{alertstate="firing", alertname=~"Fairlead(GroupNoLeader|QueuesDown)"})
         for: 5m

@@ -1,7 +1,10 @@
 """A cluster is judged by progress, by agreement on the time, and by the copies of its queues."""
 
+import itertools
 import json
+import re
 import signal
+import subprocess
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -11,7 +14,7 @@ import pika
 import pytest
 
 from cluster.members import start, together
-from cluster.network import Network, run
+from cluster.network import Network, inside, run
 from cluster.replicas import are_current, leader_of
 from support.publishing import PERSISTENT
 from support.steps import get_bodies
@@ -85,6 +88,84 @@ def test_the_others_take_over_from_a_leader_whose_large_packets_are_lost(members
         c2.mend()
         together(c1, c2, c3)
         assert get_bodies(c3.channel(), "q", 2) == [b"kept", bytes(5000)]
+
+
+def lose_large_packets_to(c3):
+    run(c3.namespace, "nft add rule ip faults input iifname eth0 meta length > 1400 drop")
+
+
+def lose_connections_for_messages(c3):
+    """Only the connections that have carried no large message stay."""
+    run(c3.namespace, "nft add rule ip faults input iifname eth0 tcp flags & syn == syn drop")
+    with inside(c3.namespace):
+        sockets = subprocess.run(["ss", "-tinOH", "state", "established"], capture_output=True, text=True, check=True).stdout.splitlines()
+    for own, other in (it.split()[2:4] for it in sockets if c3.ip in it and re.search(r"bytes_(sent|received):\d{7}", it)):
+        run(c3.namespace, f"nft add rule ip faults input tcp dport {own.split(':')[1]} tcp sport {other.split(':')[1]} drop")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", [lose_large_packets_to, lose_connections_for_messages])
+def test_a_node_whose_heartbeats_arrive_is_down_if_messages_do_not_reach_it(members, fault):
+    with Network() as network:
+        c1, c2, c3 = hosts = settled(start(*network.hosts(members, 3, replicate="durable")))
+        for host in hosts:
+            declare_on(host, host.name)
+        for host, queue in itertools.product(hosts, hosts):
+            host.channel().basic_publish("", queue.name, bytes(1 << 20), PERSISTENT)
+        fault(c3)
+        await_finding([c1, c2], "node_away", "c3")
+        until(lambda: not c3.is_ready() and c1.states()["c3"] == "down", "c3 is declared down", 60, pause=0.3)
+        for host, queue in itertools.product((c1, c2), hosts):
+            host.channel().basic_publish("", queue.name, bytes(5000), PERSISTENT)
+        assert [it["can_stop"] for it in c1.status()["nodes"][:2]] == [False, False]
+        c3.mend()
+        until(lambda: are_current(together(*hosts)), "c3 has caught up", pause=0.1)
+
+
+@pytest.mark.long
+def test_the_third_node_names_a_cut_link(members):
+    with Network() as network:
+        hosts = settled(start(*network.hosts(members, 3, replicate="durable")))
+        leader = hosts[0].status()["leader"]
+        left, right, third = sorted(hosts, key=lambda host: host.name == leader)
+        left.cut(right)
+        assert left.name in await_finding([third], "link_cut", right.name)
+
+
+@pytest.mark.long
+def test_the_clock_of_a_stopped_node_has_no_vote(members):
+    c1, c2, c3 = nodes = members.planned(3, replicate="durable")
+    for node in nodes:
+        set_clock(node, 0)
+    settled(start(*nodes))
+    declare_on(c2, "q", arguments={"x-message-ttl": DAY * 1000})
+    set_clock(c3, 2 * DAY)
+    await_finding([c1], "clock_differs", "c3")
+    c3.kill()
+    until(lambda: ("clock_differs", "c3") not in findings(c2), "the clock is forgotten", pause=0.3)
+    c1.channel().queue_declare("marker", durable=True, arguments={"x-expires": 3000})
+    until(lambda: c1.fetch("/api/queues/%2F/marker")[0] == 404, "the marker expires", pause=0.1)
+    set_clock(c2, 2 * DAY)
+    assert "no majority" in await_finding([c1], "clock_differs", "c1")
+    assert get_bodies(c1.channel(), "q", 1) == [b"kept"]
+
+
+@pytest.mark.long
+def test_without_a_majority_of_clocks_the_earlier_one_leads(members):
+    c1, c2, c3 = nodes = members.planned(3, replicate="durable")
+    set_clock(c3, 0)
+    settled(start(*nodes))
+    for node in nodes:
+        declare_on(node, node.name, arguments={"x-message-ttl": 200_000})
+    for node in nodes:
+        node.kill()
+    set_clock(c3, 280)
+    together(*start(c3, c1))
+    for node in nodes:
+        assert get_bodies(c1.channel(), node.name, 1) == [b"kept"]
+    together(c1, c2.start(), c3)
+    until(lambda: all(it["preferred"] != "c3" for it in c1.status()["groups"]), "other leaders are preferred", pause=0.1)
+    c1.ctl("rebalance")
 
 
 @pytest.mark.long

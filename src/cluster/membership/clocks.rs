@@ -17,7 +17,10 @@ pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(3);
 /// The cluster format from which heartbeats come with a [`Reading`].
 pub const READINGS_FROM: u32 = 17;
 
-/// Milliseconds by which a clock is ahead of this node's monotonic time. It stays valid while its node is silent.
+/// How long a reading counts. The clock of a silent node may have been corrected.
+const VALID_FOR: Duration = Duration::from_secs(3);
+
+/// Milliseconds by which a clock is ahead of this node's monotonic time.
 type Offset = i64;
 
 /// What a node says about its clocks.
@@ -25,20 +28,29 @@ type Offset = i64;
 pub struct Reading {
     /// Its system clock, in milliseconds since 1970.
     pub system: u64,
+    /// Its broker's clock, likewise.
+    pub broker: u64,
     /// The milliseconds by which its broker's clock is ahead of the cluster's time.
     pub lead: u64,
 }
 
-codec!(struct Reading { system, lead });
+codec!(struct Reading { system, broker, lead });
 
-/// The last known clocks of all members.
+/// A [`Reading`], as of the time when this node got it.
+#[derive(Clone, Copy, Default)]
+struct Known {
+    system: Offset,
+    broker: Offset,
+    lead: Duration,
+    since: Duration,
+}
+
+/// The recent clocks of the members.
 #[derive(Default)]
 pub struct Clocks {
-    /// Each system clock, and the lead of its broker.
-    members: BTreeMap<NodeId, (Offset, Duration)>,
+    members: BTreeMap<NodeId, Known>,
     /// `None` if no majority agrees.
     agreed: Option<Offset>,
-    broker: Offset,
 }
 
 /// The clocks of the members that this node hears.
@@ -77,43 +89,57 @@ fn agree(own: Offset, mut known: Vec<Offset>, members: usize) -> Option<Offset> 
     [own].into_iter().chain(known.get(known.len() / 2).copied()).find(has_majority)
 }
 
-impl Clocks {
+impl Known {
     /// A reading that was delayed makes its clock seem behind, so a delay never lets a broker step too far.
-    pub fn note(&mut self, node: NodeId, Reading { system, lead }: Reading, now: Duration) {
-        let offset = millis(Duration::from_millis(system)) - millis(now) - 1;
-        self.members.insert(node, (offset, Duration::from_millis(lead)));
+    fn new(Reading { system, broker, lead }: Reading, now: Duration) -> Known {
+        let offset = |time| millis(Duration::from_millis(time)) - millis(now) - 1;
+        Known {
+            system: offset(system),
+            broker: offset(broker),
+            lead: Duration::from_millis(lead),
+            since: now,
+        }
+    }
+}
+
+impl Clocks {
+    pub fn note(&mut self, node: NodeId, reading: Reading, now: Duration) {
+        self.members.insert(node, Known::new(reading, now));
     }
 
-    fn lead(&self, node: NodeId) -> Duration {
-        self.members.get(&node).map_or(Duration::ZERO, |(_, lead)| *lead)
+    fn of(&self, node: NodeId) -> Known {
+        self.members.get(&node).copied().unwrap_or_default()
     }
 
     pub fn is_ahead(&self, node: NodeId) -> bool {
-        self.lead(node) > CLOCK_TOLERANCE
+        self.of(node).lead > CLOCK_TOLERANCE
     }
 }
 
 pub fn own_reading(shared: &Shared) -> Reading {
-    let lead = shared.lock().clocks.lead(shared.id).as_millis() as u64;
-    Reading { system: shared.runtime.wall_clock().as_millis() as u64, lead }
+    let (lead, system) = (shared.lock().clocks.of(shared.id).lead, shared.runtime.wall_clock());
+    let [system, broker, lead] =
+        [system, shared.application.time().unwrap_or(system), lead].map(|time| time.as_millis() as u64);
+    Reading { system, broker, lead }
 }
 
 /// Finds the cluster's time, and lets the broker's clock follow it.
 pub fn compare(shared: &Shared) {
-    // These are read before the monotonic time, so that a pause in between cannot make them seem ahead.
-    let system = shared.runtime.wall_clock();
-    let broker = shared.application.time().unwrap_or(system);
+    // This is read before the monotonic time, so that a pause in between cannot make it seem ahead.
+    let reading = own_reading(shared);
     let mut guard = shared.lock();
     let State { clocks, roster, now, own_log, .. } = &mut *guard;
-    clocks.members.retain(|node, _| *node != shared.id && roster.members.contains_key(node));
-    let own = millis(system) - millis(*now) - 1;
-    let known = clocks.members.values().map(|(offset, _)| *offset).chain([own]).collect();
-    clocks.agreed = agree(own, known, roster.members.len());
-    clocks.broker = millis(broker) - millis(*now) - 1;
-    let lead = clocks.agreed.map_or(0, |agreed| clocks.broker.saturating_sub(agreed).max(0));
-    clocks.members.insert(shared.id, (own, Duration::from_millis(lead.cast_unsigned())));
+    clocks.members.retain(|node, it| roster.members.contains_key(node) && *now < it.since + VALID_FOR);
+    let own = Known::new(reading, *now);
+    clocks.members.insert(shared.id, own);
+    clocks.agreed =
+        agree(own.system, clocks.members.values().map(|it| it.system).collect(), roster.members.len());
+    // If nobody knows who is right, a late expiry does less harm than an early one.
+    let right = clocks.agreed.or(clocks.members.values().map(|it| it.broker).min()).unwrap_or(own.broker);
+    let lead = Duration::from_millis(own.broker.saturating_sub(right).max(0).cast_unsigned());
+    clocks.members.insert(shared.id, Known { lead, ..own });
     // A node that has not served yet may have started before its system clock was set.
-    let time = clocks.agreed.or((!own_log.has_served).then_some(own)).map(|offset| time_at(offset, *now));
+    let time = clocks.agreed.or((!own_log.has_served).then_some(own.system)).map(|it| time_at(it, *now));
     drop(guard);
     shared.application.follow_time(time);
 }
@@ -121,15 +147,15 @@ pub fn compare(shared: &Shared) {
 /// The time that a handshake compares. After a majority was wrong, all brokers are ahead of the cluster's time, and must
 /// still accept a node that has restarted.
 pub fn for_handshake(state: &State) -> Duration {
-    let Clocks { agreed, broker, .. } = state.clocks;
-    time_at(agreed.filter(|_| state.own_log.has_served).unwrap_or(broker), state.now)
+    let agreed = state.clocks.agreed.filter(|_| state.own_log.has_served);
+    time_at(agreed.unwrap_or(state.clocks.of(state.id).broker), state.now)
 }
 
 pub fn report(state: &State) -> ClockReport {
-    let Clocks { members, agreed, .. } = &state.clocks;
-    let time = agreed.or(members.get(&state.id).map(|(own, _)| *own)).unwrap_or(0);
-    let nodes = members.iter().filter(|(node, _)| state.sees(**node)).filter_map(|(node, (offset, lead))| {
-        let clock = NodeClock { system_error: offset.saturating_sub(time), lead: *lead };
+    let Clocks { members, agreed } = &state.clocks;
+    let time = agreed.unwrap_or(state.clocks.of(state.id).system);
+    let nodes = members.iter().filter(|(node, _)| state.hears(**node)).filter_map(|(node, it)| {
+        let clock = NodeClock { system_error: it.system.saturating_sub(time), lead: it.lead };
         Some((state.roster.members.get(node)?.contact.name.clone(), clock))
     });
     ClockReport { is_agreed: agreed.is_some(), nodes: nodes.collect() }

@@ -107,7 +107,7 @@ fn send_heartbeats(shared: &Shared, state: &mut State, known: u64) {
         last_entry: shared.store.last(),
         leaderless: state.leader().is_none(),
     };
-    let unheard = state.roster.members.keys().copied().filter(|node| !state.sees(*node)).collect();
+    let unheard = state.roster.members.keys().copied().filter(|node| !state.reaches(*node)).collect();
     let report = Report { durable: state.own_log.durable, unheard };
     let somebody_lags = common.cleared > lease::applied_by_all(state);
     for process in state.peers.values_mut().map(|peer| &mut peer.process) {

@@ -233,7 +233,7 @@ pub fn answer(shared: &Shared, state: &mut State, from: &Hello, names: &BTreeSet
     if let Some(charter) = &state.charter {
         return match state.roster.find(name) {
             Some(id) if id == from.id => Reply::Welcome(charter.clone()),
-            Some(id) if state.sees(id) => Reply::Refused(handshake::same_name(name)),
+            Some(id) if state.hears(id) => Reply::Refused(handshake::same_name(name)),
             Some(_) => Reply::Refused(handshake::other_disk(name)),
             None if state.roster.members.len().max(state.requests.len()) >= MAX_NODES => {
                 Reply::Refused(format!("the cluster is full: the limit is {MAX_NODES} nodes"))

@@ -36,7 +36,7 @@ fn log_connection(shared: &Arc<Shared>, state: &mut State, node: NodeId) -> Opti
 /// Dials the log connections that are missing. A replica then knows before an election whether it could send entries.
 pub fn keep_log_connections(shared: &Arc<Shared>) {
     let mut state = shared.lock();
-    for node in Vec::from_iter(reachable_nodes(&state)) {
+    for node in Vec::from_iter(state.peers.keys().copied().filter(|node| state.hears(*node))) {
         log_connection(shared, &mut state, node);
     }
 }
@@ -50,7 +50,7 @@ impl Peers for GroupPeers {
             let connection = {
                 let state = shared.lock();
                 // A replica that cannot send entries to a node must not win or keep its vote.
-                let sends_entries = state.peers.get(&node)?.process.log_problem.is_none();
+                let sends_entries = state.peers.get(&node)?.process.dial_problem.is_none();
                 state.connection(node).filter(|_| sends_entries && may_talk_to(&state, node)).cloned()?
             };
             match dial::call_on(connection, Request::Group(request)).await? {

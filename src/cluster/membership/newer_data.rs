@@ -40,7 +40,7 @@ pub fn unlogged(state: &State) -> impl Iterator<Item = Command> {
 pub fn has(state: &State, node: NodeId) -> bool {
     let (peer, member) = (state.peers.get(&node), state.roster.members.get(&node));
     let has_said_so = peer.zip(member).is_some_and(|(peer, member)| peer.newer_data_in == Some(member.run));
-    !state.sees(node) && (has_said_so || state.roster.newer_data.contains(&node))
+    !state.hears(node) && (has_said_so || state.roster.newer_data.contains(&node))
 }
 
 async fn tell(shared: &Arc<Shared>, node: NodeId) {

@@ -157,6 +157,12 @@ impl Node {
         clocks::report(&self.0.lock())
     }
 
+    /// The pairs of other nodes of which the first does not reach the second, although this node works with both.
+    #[must_use]
+    pub fn cuts_between_others(&self) -> Vec<(String, String)> {
+        crate::reach::cuts_between_others(&self.0.lock())
+    }
+
     /// The other cluster whose members keep connecting to this node, if there is one.
     #[must_use]
     pub fn other_cluster(&self) -> Option<OtherCluster> {

@@ -76,9 +76,19 @@ impl Problem {
         Problem { code: ProblemCode::Unreachable, text }
     }
 
-    pub fn no_log_connection(failure: &Failure) -> Problem {
-        let text = format!("this node cannot open a connection to replicate to it: {failure}");
+    pub fn no_new_connection(failure: &Failure) -> Problem {
+        let text =
+            format!("its heartbeats arrive, but this node cannot open another connection to it: {failure}");
         Problem { code: ProblemCode::Unreachable, text }
+    }
+
+    pub fn deaf() -> Problem {
+        let text = "its heartbeats arrive, but it does not reach this node; see its own status".to_owned();
+        Problem { code: ProblemCode::OneWay, text }
+    }
+
+    pub fn old_copy(name: &str) -> Problem {
+        Problem { code: ProblemCode::OldCopy, text: old_copy(name) }
     }
 
     pub fn one_way(own_address: &str) -> Problem {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::state::{Peer, State};
+use crate::state::State;
 use crate::{Isolation, NodeId, NodeState, Status};
 
 /// The silence after which a link counts as cut. The other nodes have noticed a crash by then, and the groups have had
@@ -12,7 +12,7 @@ const CUT_AFTER: Duration = Duration::from_secs(6);
 /// Whether `listener` receives the heartbeats of `node`. `None` before its first report.
 fn receives(state: &State, listener: NodeId, node: NodeId) -> Option<bool> {
     if listener == state.id {
-        return Some(state.sees(node));
+        return Some(state.reaches(node));
     }
     Some(!state.peers.get(&listener)?.process.unheard.as_ref()?.contains(&node))
 }
@@ -31,16 +31,22 @@ pub fn isolation(state: &State, node: NodeId) -> Option<Isolation> {
 /// The names of the members that have been silent here for a while, or have not heard this node, although another node
 /// receives their heartbeats.
 pub fn cut_links(state: &State) -> Vec<String> {
-    // If only the direction towards a peer is cut, its heartbeats still arrive until it closes its connections.
-    let since = |peer: &Peer| peer.process.unheard_since.map_or(peer.last_sign, |it| it.min(peer.last_sign));
     let is_cut = |node: NodeId| {
-        state.peers.get(&node).is_some_and(|peer| state.now >= since(peer) + CUT_AFTER)
+        state.peers.get(&node).is_some_and(|peer| state.now >= peer.last_sign + CUT_AFTER)
             && state
                 .other_runs()
                 .any(|(other, _)| state.sees(other) && receives(state, other, node) == Some(true))
     };
     let cut = state.roster.members.iter().filter(|(node, _)| is_cut(**node));
     cut.map(|(_, member)| member.contact.name.clone()).collect()
+}
+
+/// The pairs of other nodes that this one sees, of which the first does not reach the second.
+pub fn cuts_between_others(state: &State) -> Vec<(String, String)> {
+    let seen = || state.other_runs().filter(|(node, _)| state.sees(*node));
+    let pairs = seen().flat_map(|listener| seen().map(move |other| (listener, other)));
+    let cut = pairs.filter(|(listener, other)| receives(state, listener.0, other.0) == Some(false));
+    cut.map(|(listener, other)| (listener.1.contact.name.clone(), other.1.contact.name.clone())).collect()
 }
 
 /// The leaders that a node with cut links lacks, so that it must not report ready. `groups` has the id, the leader and

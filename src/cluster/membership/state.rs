@@ -30,6 +30,8 @@ use crate::{Application, CommitTimes, NodeId, Options, RunId, Secrets, Transport
 
 /// The most warnings in one period of reports.
 const MAX_WARNINGS: usize = 20;
+/// How long a peer may report that it does not reach this node. The two directions are dialled at different times.
+const ONE_WAY_FOR: Duration = Duration::from_secs(4);
 
 pub struct Shared {
     /// The options at startup. `peers` and `secrets` have the values that are in effect.
@@ -134,7 +136,7 @@ pub struct Peer {
     pub durable: u64,
     /// The highest durable position that the peer has reported for its engine's journal.
     pub position: u64,
-    /// When it was last heard, or its run began.
+    /// When the two nodes last reached each other, or its run began.
     pub last_sign: Duration,
     /// An operator has said that it never comes back.
     pub lost: bool,
@@ -158,8 +160,8 @@ pub struct Process {
     pub connection: Option<mpsc::Sender<Outgoing>>,
     /// The connection for the log entries of queue groups.
     pub log_connection: Option<Caller>,
-    /// Why the last attempt to dial that connection has failed.
-    pub log_problem: Option<Problem>,
+    /// Since when and why that connection or a link cannot be opened, although the control connection works.
+    pub dial_problem: Option<(Duration, Problem)>,
     /// Whether its last control connection has carried a handshake, and then nothing.
     pub stalls_after_handshake: bool,
     pub heard: Option<Duration>,
@@ -168,7 +170,7 @@ pub struct Process {
     pub told: Option<Heartbeat>,
     /// The last report that was sent over the connection.
     pub sent_report: Report,
-    /// The members that the peer does not hear. `None` before its first report.
+    /// The members that the peer does not reach. `None` before its first report.
     pub unheard: Option<BTreeSet<NodeId>>,
     /// Since when these members have included this node.
     pub unheard_since: Option<Duration>,
@@ -238,10 +240,22 @@ impl Shared {
 }
 
 impl State {
-    /// Whether a node is this one, or was heard lately.
-    pub fn sees(&self, node: NodeId) -> bool {
+    /// Whether a node is this one, or its heartbeats have arrived lately. Such a node runs.
+    pub fn hears(&self, node: NodeId) -> bool {
         let heard = self.peers.get(&node).and_then(|peer| peer.process.heard);
         node == self.id || heard.is_some_and(|heard| self.now < heard + LEASE)
+    }
+
+    /// Whether this node hears a node, and can open connections to it. It reports all others to its peers.
+    pub fn reaches(&self, node: NodeId) -> bool {
+        let problem = self.peers.get(&node).and_then(|peer| peer.process.dial_problem.as_ref());
+        self.hears(node) && problem.is_none_or(|(since, _)| self.now < *since + LEASE)
+    }
+
+    /// Whether this node and another one reach each other. Only then can they work together.
+    pub fn sees(&self, node: NodeId) -> bool {
+        let unheard_since = self.peers.get(&node).and_then(|peer| peer.process.unheard_since);
+        self.reaches(node) && unheard_since.is_none_or(|since| self.now < since + ONE_WAY_FOR)
     }
 
     pub fn connection(&self, node: NodeId) -> Option<&mpsc::Sender<Outgoing>> {
@@ -293,7 +307,7 @@ impl State {
     pub fn has_unlinked_a_live_peer(&self) -> bool {
         self.other_runs().any(|(node, member)| {
             self.peers.get(&node).is_some_and(|peer| peer.unlinked_run == Some(member.run))
-                && self.sees(node)
+                && self.hears(node)
                 && !self.is_gone(node, member)
         })
     }

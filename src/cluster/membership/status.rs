@@ -234,11 +234,13 @@ fn of_member(shared: &Shared, state: &State, node: NodeId, member: &Member) -> N
         if node == state.id { state.run.is_some() } else { member.running && !state.is_gone(node, member) };
     // A node sends its heartbeats only on the connection that it has dialled.
     let is_one_way = state.connection(node).is_some() && peer.is_some_and(|peer| peer.process.calls == 0);
-    let one_way = || (is_one_way && !state.sees(node)).then(|| Problem::one_way(&shared.contact().address));
+    let one_way = || (is_one_way && !state.hears(node)).then(|| Problem::one_way(&shared.contact().address));
     let disk_full = || (node == state.id && shared.store.is_disk_full()).then(Problem::disk_full);
     let of_peer = peer.and_then(|Peer { problem, process, .. }| {
         let lost_packets = process.stalls_after_handshake.then(Problem::lost_packets);
-        problem.clone().or(lost_packets).or_else(|| process.log_problem.clone())
+        let is_deaf = state.reaches(node) && !state.sees(node);
+        let of_dial = process.dial_problem.as_ref().map(|(_, problem)| problem.clone());
+        problem.clone().or(lost_packets).or(of_dial).or_else(|| is_deaf.then(Problem::deaf))
     });
     let has_lost_disk = of_peer.as_ref().is_some_and(|it| it.code == ProblemCode::DiskLost);
     let newer_data = (newer_data::has(state, node) && !has_lost_disk).then(Problem::newer_data);

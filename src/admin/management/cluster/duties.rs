@@ -77,7 +77,9 @@ pub(crate) async fn remove(
     body: Body<Removal>,
 ) -> Answer<Json<Empty>> {
     let Removal { name, shrink } = body.parse()?;
-    let mut queues = local_durable_queues(&state, &of(&state)?.node.status().name);
+    let status = of(&state)?.node.status();
+    super::forget::check_no_newer_data(&status, &name)?;
+    let mut queues = local_durable_queues(&state, &status.name);
     queues.retain(|(owner, _)| *owner == name);
     if let (false, Err(reason)) = (queues.is_empty(), of(&state)?.engine.check_moves_possible()) {
         return Err(Fault::WouldLoseQueues(format!(

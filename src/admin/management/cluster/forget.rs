@@ -231,10 +231,10 @@ async fn remove_node(
     Ok(Forgotten { queues, nodes, without_majority, peers })
 }
 
-fn check_no_newer_data(status: &Status, name: &str) -> Result<(), Fault> {
+pub(super) fn check_no_newer_data(status: &Status, name: &str) -> Result<(), Fault> {
     if status.nodes.iter().any(|it| it.name == name && it.problem_code == Some(ProblemCode::NewerData)) {
         return Err(Fault::WouldLoseQueues(format!(
-            "{name} has committed data that the other nodes lack; copy its messages with `fairlead journal salvage --replicated`, and then add --discard-messages"
+            "{name} has committed data that the other nodes lack; copy its messages with `fairlead journal salvage --replicated`, and then run `fairlead ctl cluster forget {name} --discard-messages`"
         )));
     }
     Ok(())

@@ -139,6 +139,10 @@ impl Cluster {
         self.node.status()
     }
 
+    pub(crate) fn cuts_between_others(&self) -> Vec<(String, String)> {
+        self.node.cuts_between_others()
+    }
+
     pub(crate) fn clocks(&self) -> ClockReport {
         self.node.clocks()
     }

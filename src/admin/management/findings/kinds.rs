@@ -87,6 +87,9 @@ catalogue! {
         "Keep the node's data directory. Copy its messages with `fairlead journal salvage --replicated`, as described under 'Recover after a start from old copies' in the manual.";
     NodeAway: "node_away", Critical, Lasting(0), "FairleadClusterNodeAway",
         "Run `fairlead ctl cluster status` for the cause, and start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
+    // The nodes notice a crash or a return at slightly different times.
+    LinkCut: "link_cut", Critical, Lasting(1), "FairleadClusterNodeAway",
+        "Run `fairlead ctl cluster status` on both nodes for the cause, and repair the network between them.";
     // A second round rules out the planned handover of a group.
     QueueDown: "queue_down", Critical, Lasting(1), "FairleadQueuesDown",
         "Start the queue's node, or a majority of its replicas. `fairlead ctl cluster status` names them.";

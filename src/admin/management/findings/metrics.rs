@@ -31,7 +31,7 @@ impl<'a> Series<'a> {
     fn of(Finding { code, object, evidence, .. }: &'a Finding, node: &str) -> Option<Series<'a>> {
         let size = Reverse(evidence.first().and_then(|(_, count)| count.checked_ilog10()));
         let (label, name, size) = match object.kind {
-            "node" if matches!(code, Code::NodeAway | Code::NewerData) => {
+            "node" if matches!(code, Code::NodeAway | Code::LinkCut | Code::NewerData) => {
                 ("peer", object.name.rsplit('@').next()?, size)
             }
             "node" if *object.name == *node => ("", "", size),

@@ -159,8 +159,12 @@ pub(super) fn of_certificates(state: &AppState, listeners: &Listeners, now: u64)
 }
 
 pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
-    let Some(status) = state.options.cluster.as_ref().map(|it| it.status()) else { return Vec::new() };
-    let mut symptoms = Vec::new();
+    let Some(own) = &state.options.cluster else { return Vec::new() };
+    let (status, mut symptoms) = (own.status(), Vec::new());
+    for (listener, name) in own.cuts_between_others() {
+        let summary = format!("The node runs, but {listener} cannot reach it.");
+        symptoms.push(Symptom::new(Code::LinkCut, Object::node(&cluster::full_name(&name)), summary, &[]));
+    }
     for node in status.nodes.iter().filter(|node| node.name != status.name && cluster::is_member(node)) {
         let (name, is_up) = (cluster::full_name(&node.name), node.state == NodeState::Up);
         if node.problem_code == Some(ProblemCode::NewerData) {

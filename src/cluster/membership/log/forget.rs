@@ -72,7 +72,7 @@ async fn check(
     let node = shared.lock().roster.find(name).ok_or_else(|| Error::UnknownNode(name.into()))?;
     // A node that has just started has not heard the others yet.
     let tried =
-        |state: &State| state.peers.iter().all(|(id, peer)| state.sees(*id) || peer.problem.is_some());
+        |state: &State| state.peers.iter().all(|(id, peer)| state.hears(*id) || peer.problem.is_some());
     shared.runtime.within(LEASE, shared.until(tried)).await;
     let forced = decide(shared, &mut shared.lock(), node, name, lost)?;
     if !lost {
@@ -108,7 +108,7 @@ fn decide(
     lost: bool,
 ) -> Result<Option<(u64, BTreeSet<NodeId>)>, Error> {
     let refuse = |reason| Err(Error::Refused(reason));
-    if state.sees(node) {
+    if state.hears(node) {
         return refuse(format!("{name} is running; stop it first, and send the request to another node"));
     }
     if state.has_majority() {
@@ -127,7 +127,7 @@ fn decide(
     }
     state.peers.entry(node).and_modify(|peer| peer.lost = true);
     let mut term = state.view.term;
-    let running = || state.peers.iter().filter(|(id, _)| state.sees(**id)).map(|(_, peer)| peer);
+    let running = || state.peers.iter().filter(|(id, _)| state.hears(**id)).map(|(_, peer)| peer);
     // This comes first, because the other node must get the commands for all lost nodes.
     let longest = running().max_by_key(|peer| peer.process.heartbeat.last_entry);
     if let Some(peer) = longest.filter(|peer| peer.process.heartbeat.last_entry > shared.store.last()) {
@@ -137,7 +137,7 @@ fn decide(
     for (id, peer) in &state.peers {
         let (other, heartbeat) = (&peer.contact.name, peer.process.heartbeat);
         // A silent node may have agreed on entries that this one would replace.
-        if !state.sees(*id) && !peer.lost {
+        if !state.hears(*id) && !peer.lost {
             return refuse(format!(
                 "{other} is also unreachable; restart it, or remove both nodes by sending this node the same \
                  command for {other}, with --lost and all other options, such as --redeclare"
@@ -146,5 +146,5 @@ fn decide(
         term = term.max(heartbeat.term);
     }
     let all = state.peers.keys().copied().chain(state.view.members.nodes.iter().copied().map(NodeId));
-    Ok(Some((term.saturating_add(1), all.filter(|id| !state.sees(*id)).collect())))
+    Ok(Some((term.saturating_add(1), all.filter(|id| !state.hears(*id)).collect())))
 }

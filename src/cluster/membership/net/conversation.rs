@@ -285,7 +285,10 @@ impl<'a> Conversation<'a> {
             }
             (peer.process.heartbeat, peer.process.heard) = (heartbeat, Some(now));
             peer.process.stalls_after_handshake = false;
-            (peer.last_sign, peer.lost, peer.refused_run) = (now, false, RunId::NONE);
+            (peer.lost, peer.refused_run) = (false, RunId::NONE);
+            if peer.process.unheard_since.is_none() && peer.process.dial_problem.is_none() {
+                peer.last_sign = now;
+            }
             if let Some(grant) = heartbeat.grant {
                 peer.process.held.add(grant);
             }

@@ -1,6 +1,6 @@
 //! Keeps a control connection to each peer, and sends requests.
 
-use crate::problem::Problem;
+use crate::problem::{Problem, ProblemCode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Failure;
 use super::conversation::{self, Conversation, MAX_REQUESTS, Outgoing};
 use super::handshake::{self, Hello, Purpose};
 use super::messages::{Reply, Request};
-use crate::state::{Shared, State};
+use crate::state::{Peer, Shared, State};
 use crate::{NodeId, RunId, Stream, newer_data, rollback};
 
 pub const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -36,13 +36,30 @@ pub async fn connect(
     node: NodeId,
     purpose: Purpose,
 ) -> Result<(Box<dyn Stream>, Hello), Failure> {
-    let contact = shared.lock().peers.get(&node).map(|peer| shared.route(&peer.contact));
-    let contact = contact.ok_or(Failure::Silent)?;
+    let found = shared.lock().peers.get(&node).map(|peer| (shared.route(&peer.contact), peer.process.number));
+    let ((contact, process), began) = (found.ok_or(Failure::Silent)?, shared.runtime.now());
     // A node that replaces another one knows its predecessor until it has applied the removal, and would dial itself.
     if contact.name == shared.options.name {
         return Err(Failure::Gone(handshake::other_disk(&contact.name)));
     }
-    handshake::dial(shared, &contact, Some(node), purpose).await
+    let connected = handshake::dial(shared, &contact, Some(node), purpose).await;
+    if matches!(purpose, Purpose::Link | Purpose::Log)
+        && let Some(peer) = shared.lock().peers.get_mut(&node).filter(|it| it.process.number == process)
+    {
+        note_attempt(peer, began, connected.as_ref().err());
+    }
+    connected
+}
+
+/// Notes the outcome of dialling a connection for messages.
+fn note_attempt(peer: &mut Peer, began: Duration, failure: Option<&Failure>) {
+    let since = peer.process.dial_problem.take().map_or(began, |(since, _)| since);
+    // A peer without a control connection has a problem that is known already.
+    if let Some(failure) = failure.filter(|_| peer.problem.is_none()) {
+        // The log connection is dialled until that succeeds, which a link is not.
+        peer.process.log_connection = None;
+        peer.process.dial_problem = Some((since, Problem::no_new_connection(failure)));
+    }
 }
 
 async fn keep_connected(shared: Arc<Shared>, node: NodeId, redial: Arc<Notify>) {
@@ -66,10 +83,13 @@ async fn keep_connected(shared: Arc<Shared>, node: NodeId, redial: Arc<Notify>) 
                 peer.refused_run = peer.refused_run.max(run);
                 peer.process.heard = None;
             }
-            let again = peer
-                .problem
-                .replace(Problem::new(&failure, &shared.options.name, &peer.contact.name))
-                .is_some();
+            let problem = Problem::new(&failure, &shared.options.name, &peer.contact.name);
+            let again = peer.problem.is_some();
+            // An old copy exits, and that remains the reason for its absence.
+            let is_absent = matches!(problem.code, ProblemCode::NotRunning | ProblemCode::Unreachable);
+            if !is_absent || peer.problem.as_ref().is_none_or(|it| it.code != ProblemCode::OldCopy) {
+                peer.problem = Some(problem);
+            }
             let is_trouble = matches!(failure, Failure::Rejected(_)) || (again && wait == MAX_PAUSE);
             Some((shared.route(&peer.contact), is_trouble))
         });

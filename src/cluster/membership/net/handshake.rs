@@ -16,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::{Failure, other_cluster, printable};
 use crate::log::roster::Contact;
 use crate::options::is_name;
+use crate::problem::Problem;
 use crate::state::{Process, Shared, State};
 use crate::{DialError, MAX_NODES, NodeId, Secrets, Stream, clocks, format, rollback};
 
@@ -346,8 +347,9 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
         Err(reason) => return Verdict::Refused(reason),
     };
     // A machine that was suspended learns only from the handshakes that it refuses how much time has passed.
-    if !state.sees(hello.id) && state.roster.members.contains_key(&hello.id) {
-        let reading = clocks::Reading { system: hello.wall_clock.saturating_mul(1000), lead: 0 };
+    if !state.hears(hello.id) && state.roster.members.contains_key(&hello.id) {
+        let time = hello.wall_clock.saturating_mul(1000);
+        let reading = clocks::Reading { system: time, broker: time, lead: 0 };
         state.clocks.note(hello.id, reading, state.now);
     }
     let (apart, limit) =
@@ -382,7 +384,7 @@ fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
     if state.peers.len() >= 2 * MAX_NODES && !state.peers.contains_key(&hello.id) {
         return Verdict::Refused(format!("the cluster is full: the limit is {MAX_NODES} nodes"));
     }
-    let connected = state.sees(hello.id) && state.connection(hello.id).is_some();
+    let connected = state.hears(hello.id) && state.connection(hello.id).is_some();
     let logged = state.roster.members.get(&hello.id).map_or(0, |member| member.process);
     let required = rollback::required_log_end(state, hello.id);
     let has_gone_back = hello.position < rollback::required_position(state, hello.id);
@@ -392,12 +394,10 @@ fn meet(state: &mut State, hello: &Hello, format: u32) -> Verdict {
             return Verdict::Refused(same_name(name));
         }
         let newest = logged.max(peer.process.number);
-        if hello.process != newest && has_gone_back {
-            return Verdict::OldCopy;
-        }
         let has_fewer_starts = hello.process >> 32 <= newest >> 32;
-        if hello.process != newest && (has_fewer_starts || hello.log_end < required) {
-            return Verdict::Refused(rollback::old_copy(name));
+        if hello.process != newest && (has_gone_back || has_fewer_starts || hello.log_end < required) {
+            peer.problem.iter_mut().for_each(|problem| *problem = Problem::old_copy(name));
+            return if has_gone_back { Verdict::OldCopy } else { Verdict::Refused(rollback::old_copy(name)) };
         }
         let held = std::mem::take(&mut peer.process.held);
         peer.process = Process {

@@ -14,7 +14,6 @@ use tokio::sync::{mpsc, oneshot};
 use super::frames::Frames;
 use super::handshake::{Hello, Purpose};
 use super::{Failure, dial};
-use crate::problem::Problem;
 use crate::state::{Shared, State};
 use crate::{NodeId, Stream, groups};
 
@@ -33,16 +32,7 @@ impl Caller {
         let ((sender, calls), task_shared) = (mpsc::unbounded_channel(), Arc::clone(shared));
         shared.scope.spawn(async move {
             let shared = task_shared;
-            let connected = dial::connect(&shared, node, purpose).await;
-            if purpose == Purpose::Log
-                && let Some(peer) = shared.lock().peers.get_mut(&node)
-            {
-                // A peer without a control connection has a problem that is known already.
-                let is_connected = peer.problem.is_none();
-                let failure = connected.as_ref().err().filter(|_| is_connected);
-                peer.process.log_problem = failure.map(Problem::no_log_connection);
-            }
-            let Ok((stream, hello)) = connected else { return };
+            let Ok((stream, hello)) = dial::connect(&shared, node, purpose).await else { return };
             let frames = Frames::new(Arc::clone(&shared.runtime), stream);
             let mut dialler =
                 Dialler { frames, calls, last_number: 0, waiting: BTreeMap::new(), gathering: None };

@@ -27,7 +27,7 @@ pub enum Message {
 pub struct Report {
     /// The last index that is committed and on the sender's disk.
     pub durable: u64,
-    /// The members that the sender has not heard lately.
+    /// The members that the sender has not heard lately, or cannot connect to.
     pub unheard: BTreeSet<NodeId>,
 }
 

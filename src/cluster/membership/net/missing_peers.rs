@@ -30,7 +30,7 @@ pub fn check(shared: &Shared, state: &mut State) -> bool {
     let others = state.roster.members.iter().filter(|(node, _)| **node != state.id && state.run.is_some());
     let (listed, missing): (Vec<_>, Vec<_>) =
         others.partition(|(_, member)| configured.contains_key(&member.contact.name));
-    let is_any_running = missing.iter().any(|(node, _)| state.sees(**node));
+    let is_any_running = missing.iter().any(|(node, _)| state.hears(**node));
     let since = is_any_running.then(|| state.missing_peers.since.unwrap_or(state.now));
     let is_due = configured.len() < MIN_PEERS
         || listed.is_empty()

@@ -67,7 +67,10 @@ fn the_additions_of_format_17_keep_their_bytes() {
     check(snapshot(), format!("03 {} 00000001 {TWO} 00000001 63", "00000000".repeat(6)));
     assert_eq!(snapshot().into_parts().0, roster);
     check_sent(Message::Request(1, Request::HasNewerData), &format!("02 {ONE} 05"));
-    check_sent(Message::Clock(crate::clocks::Reading { system: 1, lead: 2 }), &format!("06 {ONE} {TWO}"));
+    check_sent(
+        Message::Clock(crate::clocks::Reading { system: 1, broker: 1, lead: 2 }),
+        &format!("06 {ONE} {ONE} {TWO}"),
+    );
 }
 
 /// For types that cannot be compared: what is read is written again.

@@ -28,8 +28,10 @@ async fn a_replica_that_cannot_open_log_connections_is_not_elected() {
     let problem = |world: &World| world.node(1).status().nodes[2].problem.clone();
     world.until(500, |world| problem(world).is_some_and(|it| it.contains("the name does not resolve"))).await;
     group.kill(&mut world, 0);
-    group.until(&world, 500, |group| group.leader() == Some(2)).await;
+    // Without dialling, node 1 notices the exit only by the silence.
+    group.until(&world, 2500, |group| group.leader() == Some(2)).await;
     group.commit(&world, 5, "second").await;
+    world.until(7000, |world| world.node(2).status().nodes[1].state == crate::NodeState::Silent).await;
     world.network.without_names.lock().clear();
     world.until(500, |world| problem(world).is_none()).await;
 }

@@ -26,12 +26,12 @@ pub(crate) struct Layout {
     pub(crate) rebalances: Option<u64>,
 }
 
-/// What a node's configuration says about the placement of replicas and leaders.
+/// What a node says about the placement of replicas and leaders.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traits {
     /// The node's failure domain.
     pub zone: Option<String>,
-    /// Whether the node leads a group only while no other node can.
+    /// Whether the node leads a group only while no other node can, by its configuration or because its clock is ahead.
     pub avoids_leading: bool,
 }
 

@@ -103,7 +103,7 @@ impl Parts {
         cluster.groups.run_due(services, now);
         cluster.ticks.send_replace(now);
         self.replicas.run_due(node, now);
-        self.planning.propose_layout(cluster);
+        self.planning.propose_layout(cluster, now);
         if self.has_blocked.swap(false, Ordering::SeqCst) && self.blocking_reason().is_none() {
             services.connections().wake_all();
         }
