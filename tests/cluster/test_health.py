@@ -130,6 +130,7 @@ def test_the_third_node_names_a_cut_link(members):
         left, right, third = sorted(hosts, key=lambda host: host.name == leader)
         left.cut(right)
         assert left.name in await_finding([third], "link_cut", right.name)
+        assert third.fetch("/api/health/checks/node-is-quorum-critical")[0] == 503
 
 
 @pytest.mark.long
@@ -151,7 +152,28 @@ def test_the_clock_of_a_stopped_node_has_no_vote(members):
 
 
 @pytest.mark.long
-def test_without_a_majority_of_clocks_the_earlier_one_leads(members):
+@pytest.mark.parametrize("size", [2, 3])
+def test_without_a_majority_a_node_that_starts_behind_takes_the_time_of_a_running_one(members, size):
+    c1, *absent, late = nodes = members.planned(size, replicate="durable")
+    set_clock(late, 0)
+    together(*start(*nodes))
+    for node in (*absent, late):
+        node.kill()
+    set_clock(late, -280)
+    together(c1, late.start())
+    for node in (c1, late):
+        channel = node.channel()
+        channel.queue_declare(node.name, durable=True, arguments={"x-message-ttl": 200_000})
+        channel.basic_publish("", node.name, b"kept", PERSISTENT)
+    await_finding([c1], "clock_differs", "c1")
+    set_clock(late, 0)
+    start(*absent)
+    until(lambda: not any(code == "clock_differs" for node in nodes for code, _ in findings(node)), "the clocks agree", pause=0.3)
+    assert [get_bodies(c1.channel(), node.name, 1) for node in (c1, late)] == [[b"kept"]] * 2
+
+
+@pytest.mark.long
+def test_after_an_outage_without_a_majority_of_clocks_the_earlier_one_leads(members):
     c1, c2, c3 = nodes = members.planned(3, replicate="durable")
     set_clock(c3, 0)
     settled(start(*nodes))

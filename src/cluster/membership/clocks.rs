@@ -32,9 +32,11 @@ pub struct Reading {
     pub broker: u64,
     /// The milliseconds by which its broker's clock is ahead of the cluster's time.
     pub lead: u64,
+    /// Whether its process has known the cluster's time. Its broker's clock carries that on while no majority agrees.
+    pub knows_time: bool,
 }
 
-codec!(struct Reading { system, broker, lead });
+codec!(struct Reading { system, broker, lead, knows_time });
 
 /// A [`Reading`], as of the time when this node got it.
 #[derive(Clone, Copy, Default)]
@@ -42,6 +44,7 @@ struct Known {
     system: Offset,
     broker: Offset,
     lead: Duration,
+    knows_time: bool,
     since: Duration,
 }
 
@@ -91,12 +94,13 @@ fn agree(own: Offset, mut known: Vec<Offset>, members: usize) -> Option<Offset> 
 
 impl Known {
     /// A reading that was delayed makes its clock seem behind, so a delay never lets a broker step too far.
-    fn new(Reading { system, broker, lead }: Reading, now: Duration) -> Known {
+    fn new(Reading { system, broker, lead, knows_time }: Reading, now: Duration) -> Known {
         let offset = |time| millis(Duration::from_millis(time)) - millis(now) - 1;
         Known {
             system: offset(system),
             broker: offset(broker),
             lead: Duration::from_millis(lead),
+            knows_time,
             since: now,
         }
     }
@@ -117,10 +121,11 @@ impl Clocks {
 }
 
 pub fn own_reading(shared: &Shared) -> Reading {
-    let (lead, system) = (shared.lock().clocks.of(shared.id).lead, shared.runtime.wall_clock());
+    let Known { lead, knows_time, .. } = shared.lock().clocks.of(shared.id);
+    let system = shared.runtime.wall_clock();
     let [system, broker, lead] =
         [system, shared.application.time().unwrap_or(system), lead].map(|time| time.as_millis() as u64);
-    Reading { system, broker, lead }
+    Reading { system, broker, lead, knows_time }
 }
 
 /// Finds the cluster's time, and lets the broker's clock follow it.
@@ -134,12 +139,16 @@ pub fn compare(shared: &Shared) {
     clocks.members.insert(shared.id, own);
     clocks.agreed =
         agree(own.system, clocks.members.values().map(|it| it.system).collect(), roster.members.len());
-    // If nobody knows who is right, a late expiry does less harm than an early one.
-    let right = clocks.agreed.or(clocks.members.values().map(|it| it.broker).min()).unwrap_or(own.broker);
+    let carrier = [own].into_iter().chain(clocks.members.values().copied()).find(|it| it.knows_time);
+    let time = clocks.agreed.or(carrier.map(|it| it.broker.saturating_sub(millis(it.lead))));
+    // If all have just started, the earliest clock counts, because the others could expire the stored messages.
+    let right = time.or(clocks.members.values().map(|it| it.broker).min()).unwrap_or(own.broker);
     let lead = Duration::from_millis(own.broker.saturating_sub(right).max(0).cast_unsigned());
-    clocks.members.insert(shared.id, Known { lead, ..own });
+    clocks
+        .members
+        .insert(shared.id, Known { lead, knows_time: own.knows_time || clocks.agreed.is_some(), ..own });
     // A node that has not served yet may have started before its system clock was set.
-    let time = clocks.agreed.or((!own_log.has_served).then_some(own.system)).map(|it| time_at(it, *now));
+    let time = time.or((!own_log.has_served).then_some(own.system)).map(|it| time_at(it, *now));
     drop(guard);
     shared.application.follow_time(time);
 }

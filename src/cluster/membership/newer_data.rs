@@ -1,4 +1,4 @@
-//! Remembers the nodes that have committed data which the rest of the cluster lacks, so that nobody removes them unawares.
+//! Remembers the nodes that have committed data which the rest of the cluster lacks, so that they are not removed by mistake.
 //!
 //! Such a node refuses the others as old copies, or finds its entries missing on a leader and stops. The nodes that learn
 //! of either put the verdict into the Raft log. It lasts until the node begins another incarnation, or is removed.

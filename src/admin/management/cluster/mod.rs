@@ -132,7 +132,7 @@ impl Cluster {
     /// Why this node should not stop now, if there is a reason.
     pub(crate) fn stop_blocker(&self) -> Option<String> {
         let status = self.node.status();
-        stop_blocker(&status, &self.engine.groups(), &status.name)
+        stop_blocker(&status, &self.engine.groups(), &self.cuts_between_others(), &status.name)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -158,7 +158,15 @@ impl Cluster {
 }
 
 /// Why the cluster or a group would lose its majority if a node stopped.
-fn stop_blocker(status: &Status, groups: &[GroupReport], name: &str) -> Option<String> {
+fn stop_blocker(
+    status: &Status,
+    groups: &[GroupReport],
+    cuts: &[(String, String)],
+    name: &str,
+) -> Option<String> {
+    if cuts.iter().any(|(left, right)| left != name && right != name) {
+        return Some("two other nodes cannot reach each other, so they may need this node".to_owned());
+    }
     let voters = || status.nodes.iter().filter(|node| node.voter);
     let others = voters().filter(|node| node.name != name && node.state == NodeState::Up);
     if voters().count() > 1 && 2 * others.count() <= voters().count() {
@@ -252,7 +260,7 @@ pub(crate) async fn status(State(state): State<AppState>) -> Answer<Json<fairlea
             node.problem.get_or_insert_with(|| "its disk does not respond".to_owned());
         }
     }
-    let own = status.name.clone();
+    let (own, cuts) = (status.name.clone(), cluster.cuts_between_others());
     let read = move || {
         // A move that ends in between is still counted, so the queues never seem to be done too early.
         let moves = engine.moves(moves::LISTED_MOVES);
@@ -262,7 +270,13 @@ pub(crate) async fn status(State(state): State<AppState>) -> Answer<Json<fairlea
     let describe = |node: &NodeStatus| {
         let member = members.iter().find(|member| *member.name == *node.name);
         let local = local.get(&*node.name).copied().unwrap_or(0);
-        model::cluster::node(node.clone(), member, &groups, local, stop_blocker(&status, &groups, &node.name))
+        model::cluster::node(
+            node.clone(),
+            member,
+            &groups,
+            local,
+            stop_blocker(&status, &groups, &cuts, &node.name),
+        )
     };
     let nodes = status.nodes.iter().map(describe).collect();
     Ok(Json(model::cluster::cluster(status, nodes, map, groups, local.values().sum(), moves)))

@@ -86,7 +86,7 @@ catalogue! {
     NewerData: "newer_data", Critical, Lasting(0), "FairleadNodeHasNewerData",
         "Keep the node's data directory. Copy its messages with `fairlead journal salvage --replicated`, as described under 'Recover after a start from old copies' in the manual.";
     NodeAway: "node_away", Critical, Lasting(0), "FairleadClusterNodeAway",
-        "Run `fairlead ctl cluster status` for the cause, and start the node. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
+        "Run `fairlead ctl cluster status` for the cause. Start the node, or repair its network. If it is gone for good, remove it with `fairlead ctl cluster forget`.";
     // The nodes notice a crash or a return at slightly different times.
     LinkCut: "link_cut", Critical, Lasting(1), "FairleadClusterNodeAway",
         "Run `fairlead ctl cluster status` on both nodes for the cause, and repair the network between them.";

@@ -162,7 +162,7 @@ pub(super) fn of_other_nodes(state: &AppState) -> Vec<Symptom> {
     let Some(own) = &state.options.cluster else { return Vec::new() };
     let (status, mut symptoms) = (own.status(), Vec::new());
     for (listener, name) in own.cuts_between_others() {
-        let summary = format!("The node runs, but {listener} cannot reach it.");
+        let summary = format!("The node runs, but its link to {listener} is cut.");
         symptoms.push(Symptom::new(Code::LinkCut, Object::node(&cluster::full_name(&name)), summary, &[]));
     }
     for node in status.nodes.iter().filter(|node| node.name != status.name && cluster::is_member(node)) {

@@ -349,7 +349,7 @@ fn judge(shared: &Shared, state: &mut State, hello: &Hello) -> Verdict {
     // A machine that was suspended learns only from the handshakes that it refuses how much time has passed.
     if !state.hears(hello.id) && state.roster.members.contains_key(&hello.id) {
         let time = hello.wall_clock.saturating_mul(1000);
-        let reading = clocks::Reading { system: time, broker: time, lead: 0 };
+        let reading = clocks::Reading { system: time, broker: time, lead: 0, knows_time: false };
         state.clocks.note(hello.id, reading, state.now);
     }
     let (apart, limit) =

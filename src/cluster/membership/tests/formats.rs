@@ -68,8 +68,8 @@ fn the_additions_of_format_17_keep_their_bytes() {
     assert_eq!(snapshot().into_parts().0, roster);
     check_sent(Message::Request(1, Request::HasNewerData), &format!("02 {ONE} 05"));
     check_sent(
-        Message::Clock(crate::clocks::Reading { system: 1, broker: 1, lead: 2 }),
-        &format!("06 {ONE} {ONE} {TWO}"),
+        Message::Clock(crate::clocks::Reading { system: 1, broker: 1, lead: 2, knows_time: true }),
+        &format!("06 {ONE} {ONE} {TWO} 01"),
     );
 }
 

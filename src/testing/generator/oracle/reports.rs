@@ -74,6 +74,15 @@ pub fn check_findings(world: &mut World) -> Checked {
     Ok(())
 }
 
+/// The broker names the queue of a temporary MQTT session after its client id, which is the number of its connection.
+pub fn is_of_subscriber(model: &Model, queue: usize, name: &str) -> bool {
+    let id = name
+        .strip_prefix("mqtt-subscription-")
+        .and_then(|it| it.split_once("qos0.")?.0.parse::<usize>().ok());
+    id.and_then(|id| model.connections.get(id))
+        .is_some_and(|it| it.consumers.iter().any(|it| it.queue == queue))
+}
+
 /// `losses` has an item for each queue.
 pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
     if world.is_rabbitmq {
@@ -99,13 +108,8 @@ pub fn check(world: &mut World, losses: &[Losses]) -> Checked {
     // The counts are in memory, and messages that return after a crash are not part of a preview.
     for (queue, losses) in losses.iter().enumerate().filter(|_| model.is_undisturbed()) {
         let names: Vec<_> = model.chain(queue).map(|it| &model.queues[it].queue.name).collect();
-        // The broker names the queue of a temporary MQTT session after its client id, which is the number of its connection.
-        let is_of_subscriber = |name: &str| {
-            let (id, _) = name.strip_prefix("mqtt-subscription-")?.split_once("qos0.")?;
-            model.connections.get(id.parse::<usize>().ok()?)?.consumers.iter().find(|it| it.queue == queue)
-        };
         let own =
-            sources.iter().filter(|it| names.contains(&&it.name) || is_of_subscriber(&it.name).is_some());
+            sources.iter().filter(|it| names.contains(&&it.name) || is_of_subscriber(model, queue, &it.name));
         let counted: u64 = own.map(|it| it.messages).sum();
         if counted < losses.counted && sources.len() < MOST_SOURCES {
             record(

@@ -1,5 +1,6 @@
 //! Truth: what the manual says still works must work, a lasting stop has a finding, and a healthy broker has none.
 
+use super::reports::is_of_subscriber;
 use super::service;
 use crate::client::{Client, Task};
 use crate::model::{Entry, Message, Model, Outcome, Status};
@@ -258,8 +259,9 @@ fn check_hung_consumers(world: &mut World) -> Checked {
     world.run_until(HUNG_AFTER, |_| false)?;
     let findings = findings(world)?;
     let name = &world.plan.queues[queue].name;
+    let is_about = |it: &Object| it.name == *name || is_of_subscriber(&world.model, queue, &it.name);
     if hoarded_queue(&world.model) == Some(queue)
-        && !findings.iter().any(|it| it.is_critical() || it.object.name == *name)
+        && !findings.iter().any(|it| it.is_critical() || is_about(&it.object))
     {
         record("truth: a hung consumer has no finding", format_args!("queue {name}, {findings:?}"));
     }
